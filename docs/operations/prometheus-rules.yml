@@ -100,6 +100,13 @@ groups:
           severity: warning
         annotations:
           summary: A group is more than five minutes behind.
+      - alert: ConsumerOffsetBeyondEnd
+        expr: kafka_consumergroup_offsets_beyond_end > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A group's offset is beyond the end of a partition, so it can skip records.
       - alert: CertificateExpires
         expr: kafka_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 0m

@@ -13,7 +13,14 @@ pub const OPEN_FILES: &str = "process_open_fds";
 pub const OPEN_FILES_MAX: &str = "process_max_fds";
 pub const DAYS_LEFT: &str = "kafka_log_directory_full_in_days";
 pub const REBALANCES: &str = "kafka_consumergroup_rebalances_last_hour";
-const REQUESTED: [&str; 4] = [OPEN_FILES, OPEN_FILES_MAX, DAYS_LEFT, REBALANCES];
+pub const BEYOND_END: &str = "kafka_consumergroup_offsets_beyond_end";
+const REQUESTED: [&str; 5] = [
+    OPEN_FILES,
+    OPEN_FILES_MAX,
+    DAYS_LEFT,
+    REBALANCES,
+    BEYOND_END,
+];
 
 /// A client property with the same name as the server's key.
 const PASSWORD: &str = "metrics.password";

@@ -45,6 +45,11 @@ static LAG_SECONDS: Family = Family::own(
     "kafka_consumergroup_group_lag_seconds",
     "Age of the oldest record that a group has not committed, by the broker's clock.",
 );
+static BEYOND_END: Family = Family::own(
+    Kind::Gauge,
+    "kafka_consumergroup_offsets_beyond_end",
+    "Partitions in which the committed offset of a group exceeds the end offset.",
+);
 static OPEN_TRANSACTION: Family = Family::own(
     Kind::Gauge,
     "kafka_transaction_oldest_open_seconds",
@@ -126,6 +131,7 @@ pub fn wants_survey(takes: impl Fn(&str) -> bool) -> bool {
         &CURRENT_OFFSET_SUM,
         &LAG,
         &LAG_SUM,
+        &BEYOND_END,
     ];
     let others = [&LAG_SECONDS, &OPEN_TRANSACTION, &GROUPS, &OFFSETS, &BY_KIND];
     let by_state = BY_STATE.iter().map(|(_, family)| family);
@@ -159,10 +165,24 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     each_partition(&LAG, &survey, now, lag, sink);
     each_topic(&LAG_SUM, &survey, now, lag, sink);
     each_partition(&LAG_SECONDS, &survey, now, |place| place.lag_seconds, sink);
+    beyond_end(&survey, now, sink);
     let open = survey
         .open_since
         .map_or(0, |since| (now.wall.0 - since.0).max(0));
     sink.one(&OPEN_TRANSACTION, open as f64 / 1_000.0);
+}
+
+fn beyond_end(survey: &Survey, now: Now, sink: &mut dyn Sink) {
+    if !sink.family(&BEYOND_END) {
+        return;
+    }
+    let mut counts: BTreeMap<&str, f64> = BTreeMap::new();
+    for place in survey.places(now) {
+        *counts.entry(place.group).or_default() += f64::from(place.is_beyond_end);
+    }
+    for (group, count) in counts {
+        sink.series(&[("consumergroup", group.into())], count);
+    }
 }
 
 fn of_kind<'a>(survey: &'a Survey, kind: &'a str) -> impl Iterator<Item = &'a SeenGroup> {

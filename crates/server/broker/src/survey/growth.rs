@@ -30,6 +30,11 @@ impl Growth {
         self.0.last().map(|seen| seen.end)
     }
 
+    /// Whether the end offset was observed at or after this time.
+    pub(crate) fn is_observed_since(&self, time: i64) -> bool {
+        self.0.last().is_some_and(|seen| seen.until >= time)
+    }
+
     /// Records the end offset at this time.
     pub(crate) fn saw(&mut self, end: i64, now: i64) {
         if self.end().is_some_and(|last| last > end) {

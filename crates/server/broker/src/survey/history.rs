@@ -95,6 +95,7 @@ mod tests {
             topic,
             partition: 0,
             offset: 0,
+            is_beyond_end: false,
             lag,
             lag_seconds: lag.map(|lag| lag as f64 * 10.0),
         }

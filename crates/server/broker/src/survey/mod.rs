@@ -4,6 +4,7 @@
 mod growth;
 mod history;
 pub(crate) mod load;
+pub(crate) mod next_record;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,9 +18,13 @@ use milena_protocol::offset_fetch_response::LagSample;
 pub use growth::Growth;
 use history::LagHistory;
 use load::LoadHistory;
+use next_record::NextRecord;
 
 /// A partition identified by topic name, as in committed offsets.
 pub type Named = (Str, i32);
+
+/// A partition, and an offset at which at least one group is.
+pub(crate) type Position = (Named, i64);
 
 /// The newest survey, and the lags that the surveys of the last hour found.
 #[derive(Default)]
@@ -80,6 +85,9 @@ pub struct Survey {
     pub partitions: BTreeMap<Named, Growth>,
     /// The start time of the oldest open transaction.
     pub open_since: Option<Timestamp>,
+    /// When the offsets were read, in milliseconds since 1970.
+    pub(crate) started_ms: i64,
+    pub(crate) next_records: BTreeMap<Position, NextRecord>,
 }
 
 /// A group's position in a partition.
@@ -90,54 +98,99 @@ pub struct Place<'a> {
     pub partition: i32,
     /// The next offset that the group will consume.
     pub offset: i64,
-    /// The lag in records, or `None` if the end offset is unknown.
+    /// Whether the offset exceeds the end offset, so that the group may skip records.
+    pub is_beyond_end: bool,
+    /// The number of offsets up to the end, or 0 if none has a record. `None` if the end offset is unknown or lower.
     pub lag: Option<i64>,
     /// The age of the first unconsumed record.
     pub lag_seconds: Option<f64>,
 }
 
 impl Survey {
+    /// The position of each group in each of its partitions.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = Position> {
+        let committed = self.offsets.iter().flat_map(OffsetTable::iter);
+        let committed = committed.map(|(key, it)| ((key.topic.clone(), key.partition), it.offset));
+        let shares = self.shares.iter();
+        committed.chain(shares.map(|place| (place.partition.clone(), place.offset)))
+    }
+
+    /// Continues the search for the next record of a position. `advance` returns the timestamp of that record.
+    pub(crate) fn search(
+        &mut self,
+        position: &Position,
+        advance: impl FnOnce(&mut NextRecord) -> Option<i64>,
+    ) {
+        if let Some(next) = self.next_records.get_mut(position)
+            && let Some(timestamp) = advance(next)
+            && let Some(growth) = self.partitions.get_mut(&position.0)
+            && growth
+                .appended(next.offset, self.started_ms)
+                .is_some_and(|appended| !appended.is_exact)
+        {
+            growth.learned(next.offset, timestamp);
+        }
+    }
+
     fn committed_places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         committed.map(move |(key, committed)| {
-            let partition = (key.topic.clone(), key.partition);
-            let growth = self.partitions.get(&partition);
-            let end = growth.and_then(Growth::end);
-            let lag = end.map(|end| (end - committed.offset).max(0));
+            let position = ((key.topic.clone(), key.partition), committed.offset);
+            let growth = self.partitions.get(&position.0);
+            let distance = growth
+                .and_then(Growth::end)
+                .map(|end| end.saturating_sub(committed.offset));
+            // An end offset from an earlier survey proves nothing about a later commit.
+            let is_current = growth.is_some_and(|it| it.is_observed_since(self.started_ms));
+            let (lag, lag_seconds) = self.lag(&position, distance.filter(|it| *it >= 0), now);
             Place {
                 group: &key.group,
                 topic: &key.topic,
                 partition: key.partition,
                 offset: committed.offset,
+                is_beyond_end: is_current && distance.is_some_and(|it| it < 0),
                 lag,
-                lag_seconds: lag_seconds(lag, growth, committed.offset, now),
+                lag_seconds,
             }
         })
     }
 
     /// The positions of all groups. Those of one group and topic are consecutive.
     pub fn places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
-        let shares = self.shares.iter().map(move |place| Place {
-            group: &place.group,
-            topic: &place.partition.0,
-            partition: place.partition.1,
-            offset: place.offset,
-            lag: place.lag,
-            lag_seconds: lag_seconds(
-                place.lag,
-                self.partitions.get(&place.partition),
-                place.offset,
-                now,
-            ),
+        let shares = self.shares.iter().map(move |place| {
+            let position = (place.partition.clone(), place.offset);
+            let (lag, lag_seconds) = self.lag(&position, place.lag, now);
+            Place {
+                group: &place.group,
+                topic: &place.partition.0,
+                partition: place.partition.1,
+                offset: place.offset,
+                is_beyond_end: false,
+                lag,
+                lag_seconds,
+            }
         });
         self.committed_places(now).chain(shares)
     }
-}
 
-fn lag_seconds(lag: Option<i64>, growth: Option<&Growth>, offset: i64, now: Now) -> Option<f64> {
-    if lag? == 0 {
-        return Some(0.0);
+    /// The lag in records and in seconds of a position that is `distance` offsets behind the end.
+    fn lag(
+        &self,
+        position: &Position,
+        distance: Option<i64>,
+        now: Now,
+    ) -> (Option<i64>, Option<f64>) {
+        let Some(distance) = distance else {
+            return (None, None);
+        };
+        let growth = self.partitions.get(&position.0);
+        let next = self.next_records.get(position).map(|next| next.offset);
+        let end = growth.and_then(Growth::end);
+        if distance == 0 || next.zip(end).is_some_and(|(next, end)| next >= end) {
+            return (Some(0), Some(0.0));
+        }
+        let appended = growth.and_then(|it| it.appended(next.unwrap_or(position.1), now.wall.0));
+        let seconds = appended.map(|it| (now.wall.0 - it.at).max(0) as f64 / 1000.0);
+        (Some(distance), seconds)
     }
-    let appended = growth?.appended(offset, now.wall.0)?;
-    Some((now.wall.0 - appended.at).max(0) as f64 / 1000.0)
 }

@@ -285,7 +285,7 @@ fn begin(lone: &mut Lone, on: ConnectionId, number: u64) {
     begin_transaction(lone, on, number);
 }
 
-fn begin_transaction(lone: &mut Lone, on: ConnectionId, number: u64) -> (Str, Producer) {
+pub fn begin_transaction(lone: &mut Lone, on: ConnectionId, number: u64) -> (Str, Producer) {
     let name = Str::from(format!("transactional-{number}"));
     let producer = init(lone, on, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {

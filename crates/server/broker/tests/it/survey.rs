@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_base::Timestamp;
+use milena_base::{ErrorCode, Timestamp};
 use milena_broker::survey::Survey;
 use milena_broker::{Answered, Lane, PeerCall, SurveyEvent, Unanswered};
 use milena_protocol::offset_commit_request::{
@@ -10,11 +10,11 @@ use milena_protocol::offset_commit_request::{
 };
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::*;
-use milena_records::{BatchBuilder, Codec, NewRecord};
+use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
 use crate::keys::{create_at, register_other};
 use crate::lone::Lone;
-use crate::memory::{TOPIC, create, make_coordinators};
+use crate::memory::{Producer, TOPIC, begin_transaction, create, make_coordinators};
 
 const KEYS: &str = "
 offsets.topic.replication.factor=1
@@ -124,6 +124,56 @@ fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
     assert!((115..=125).contains(&seconds.unwrap()), "{seconds:?}");
 }
 
+fn end_transaction(lone: &mut Lone, (id, producer): (Str, Producer), committed: bool) {
+    let request = EndTxnRequest {
+        transactional_id: id,
+        producer_id: producer.0,
+        producer_epoch: producer.1,
+        committed,
+    };
+    let on = lone.connect();
+    assert_eq!(lone.ask(on, 3, &request).error_code, 0);
+}
+
+#[test]
+fn markers_and_aborted_records_are_not_lag() {
+    let mut lone = two_records_behind("");
+    let on = lone.connect();
+    // Offset 3 is a record, and offset 4 is its marker.
+    let transaction = begin_transaction(&mut lone, on, 1);
+    end_transaction(&mut lone, transaction, true);
+    commit(&mut lone, TOPIC, 4);
+    let survey = watch(&mut lone, 600);
+    assert_eq!(place(&lone, &survey), (4, Some(0), Some(0)));
+
+    let transaction = begin_transaction(&mut lone, on, 2);
+    let survey = watch(&mut lone, 6);
+    let (_, lag, seconds) = place(&lone, &survey);
+    assert!(lag == Some(2) && seconds <= Some(11), "{lag:?} {seconds:?}");
+    end_transaction(&mut lone, transaction, false);
+    let survey = watch(&mut lone, 600);
+    assert_eq!(place(&lone, &survey), (4, Some(0), Some(0)));
+
+    // The time lag is the age of the new record, not that of the first marker.
+    produce(&mut lone, 1, 1);
+    let survey = watch(&mut lone, 60);
+    let (_, lag, seconds) = place(&lone, &survey);
+    assert_eq!(lag, Some(4));
+    assert!((55..=65).contains(&seconds.unwrap()), "{seconds:?}");
+}
+
+#[test]
+fn an_offset_beyond_the_end_has_no_lag() {
+    let mut lone = two_records_behind("");
+    for (offset, lag) in [(3, Some(0)), (4, None)] {
+        commit(&mut lone, TOPIC, offset);
+        let survey = watch(&mut lone, 10);
+        assert_eq!(place(&lone, &survey), (offset, lag, lag));
+        let is_beyond_end = survey.places(lone.now).any(|place| place.is_beyond_end);
+        assert_eq!(is_beyond_end, lag.is_none());
+    }
+}
+
 /// Minutes ago and records of each sample that a client is told.
 fn history(lone: &mut Lone) -> Vec<(i16, i64)> {
     let request = OffsetFetchRequest {
@@ -193,24 +243,61 @@ fn far_leader(call: &PeerCall) -> Result<Answered, Unanswered> {
                 ..Default::default()
             })
         }
-        ApiKey::Fetch => {
-            let partition = fetch_response::PartitionData {
-                high_watermark: FAR_END,
-                records: Some(batch(1, FAR_TIME)),
-                ..Default::default()
-            };
-            let topic = fetch_response::FetchableTopicResponse {
-                topic: FAR.into(),
-                partitions: vec![partition],
-                ..Default::default()
-            };
-            let responses = vec![topic];
-            answer::<FetchRequest>(&FetchResponse {
-                responses,
-                ..Default::default()
-            })
-        }
+        ApiKey::Fetch => far_records(batch(1, FAR_TIME), 0),
         _ => Err(Unanswered::Unknown),
+    }
+}
+
+fn far_records(records: Records, error_code: i16) -> Result<Answered, Unanswered> {
+    let partition = fetch_response::PartitionData {
+        error_code,
+        high_watermark: FAR_END,
+        last_stable_offset: FAR_END,
+        records: Some(records),
+        ..Default::default()
+    };
+    let topic = fetch_response::FetchableTopicResponse {
+        topic: FAR.into(),
+        partitions: vec![partition],
+        ..Default::default()
+    };
+    answer::<FetchRequest>(&FetchResponse {
+        responses: vec![topic],
+        ..Default::default()
+    })
+}
+
+/// The last offset of the partition is a marker.
+fn far_marker(call: &PeerCall) -> Result<Answered, Unanswered> {
+    if call.request.api() != ApiKey::Fetch {
+        return far_leader(call);
+    }
+    let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(FAR_TIME));
+    let mut bytes = marker.unwrap().to_bytes().to_vec();
+    bytes[..8].copy_from_slice(&(FAR_END - 1).to_be_bytes());
+    far_records(Records::Bytes(bytes.into()), 0)
+}
+
+/// Retention has deleted everything, so the log starts at its end.
+fn far_deleted(call: &PeerCall) -> Result<Answered, Unanswered> {
+    match call.request.api() {
+        ApiKey::Fetch => far_records(batch(1, FAR_TIME), ErrorCode::OffsetOutOfRange.code()),
+        _ => far_leader(call),
+    }
+}
+
+#[test]
+fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
+    for leader in [far_marker, far_deleted] {
+        let mut lone = Lone::start(KEYS);
+        let on = lone.connect();
+        make_coordinators(&mut lone, on);
+        register_other(&mut lone, true);
+        create_at(&mut lone, FAR, 1, &[2]);
+        lone.peers = leader;
+        commit(&mut lone, FAR, FAR_END - 1);
+        let survey = watch(&mut lone, 12);
+        assert_eq!(place(&lone, &survey), (FAR_END - 1, Some(0), Some(0)));
     }
 }
 

@@ -1,9 +1,9 @@
-//! Consumer groups that rebalance so often that they hardly consume.
+//! Consumer groups that rebalance so often that they hardly consume, or whose offsets are beyond the end.
 
-use milena_admin::health::Report;
+use milena_admin::health::{Report, counted};
 
 use crate::doctor::cluster::Cluster;
-use crate::doctor::metrics::REBALANCES;
+use crate::doctor::metrics::{BEYOND_END, REBALANCES};
 
 /// Per hour. Deploying a large group causes a few.
 const REBALANCES_MAX: f64 = 10.0;
@@ -21,6 +21,14 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
                  max.poll.records.",
             );
         }
+        for (group, count) in metrics.each(BEYOND_END).filter(|(_, count)| *count > 0.0) {
+            let partitions = counted(count as usize, "partition", "partitions");
+            report.problem(
+                "groups",
+                format!("Group {group} has an offset beyond the end of {partitions}, so it can skip records."),
+                "Stop its members, and reset its offsets with kafka-consumer-groups --reset-offsets.",
+            );
+        }
     }
 }
 
@@ -28,6 +36,18 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
 mod tests {
     use super::*;
     use crate::doctor::metrics::Metrics;
+
+    #[test]
+    fn a_group_with_offsets_beyond_the_end_is_reported() {
+        let mut cluster = Cluster::healthy(1);
+        let lines = format!(
+            "{BEYOND_END}{{consumergroup=\"a\"}} 0\n{BEYOND_END}{{consumergroup=\"b\"}} 2\n"
+        );
+        *cluster.metrics_mut(1) = Metrics::healthy(&lines);
+        let expected =
+            ["Group b has an offset beyond the end of 2 partitions, so it can skip records."];
+        assert_eq!(super::super::messages(check, &cluster), expected);
+    }
 
     #[test]
     fn a_group_that_rebalances_repeatedly_is_reported() {

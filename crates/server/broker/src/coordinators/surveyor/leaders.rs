@@ -1,121 +1,99 @@
-//! Queries partition leaders for end offsets and for the timestamp of the record at an offset.
+//! Queries partition leaders for end offsets and for the next record at an offset.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{BrokerId, Now, Offset, TopicIdPartition};
+use milena_base::{BrokerId, ErrorCode, Now};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
-use milena_records::{BatchHeader, HEADER_BYTES, TimestampType};
-use milena_replica::{Isolation, PartitionRead, ReadFrom};
 
-use crate::broker::Broker;
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
-use crate::remote::reads::{ConsumerRead, RemoteRead};
-use crate::survey::{Growth, Named};
+use crate::survey::next_record::{Lookup, NextRecord, Read};
+use crate::survey::{Named, Position, Survey};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The ListOffsets timestamp that selects the latest offset.
+/// The ListOffsets timestamps that select the end offset and the log start offset.
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME: i16 = 12;
 /// A broker returns the whole batch at an offset, so each request is limited in partitions and bytes. The rest is
 /// requested by the next survey.
-const DATES_MAX: usize = 64;
-const DATES_BYTES_MAX: i32 = 4 << 20;
+const LOOKUPS_MAX: usize = 64;
+const FETCH_BYTES_MAX: i32 = 4 << 20;
 const BATCH_BYTES_MAX: i32 = 64 << 10;
-/// Local lookups read only batch headers, so their limit is higher.
-const DATES_HERE_MAX: usize = 1000;
 
-/// A leader's result for one partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Said {
-    End(i64),
-    /// An offset and the timestamp of its record.
-    Timestamp(i64, i64),
+/// The purpose of a request. A lookup has the group offset for which each partition is read.
+#[derive(Debug)]
+enum Call {
+    Ends,
+    Lookups(Lookup, BTreeMap<Named, i64>),
 }
 
 /// The in-flight requests.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    /// The partitions and offsets of each request, by tag. Empty for end offset requests.
-    asked: BTreeMap<u64, BTreeMap<Named, i64>>,
+    by_tag: BTreeMap<u64, Call>,
     last: u64,
 }
 
 impl Calls {
     pub fn are_over(&self) -> bool {
-        self.asked.is_empty()
+        self.by_tag.is_empty()
     }
 
     pub fn ask_ends(&mut self, of: BrokerId, partitions: Vec<Named>, now: Now, out: &mut Outbox) {
-        let topics = by_topic(partitions, |(topic, partition)| {
-            let partition = ListOffsetsPartition {
-                partition_index: partition,
-                timestamp: LATEST,
-                ..Default::default()
-            };
-            (topic, partition)
-        });
-        let topic = |(name, partitions)| ListOffsetsTopic { name, partitions };
-        let request = ListOffsetsRequest {
-            replica_id: -1,
-            topics: topics.into_iter().map(topic).collect(),
-            ..Default::default()
-        };
-        self.call(of, request, BTreeMap::new(), i16::MAX, now, out);
+        let request = list_offsets(partitions, LATEST);
+        self.call(of, request, Call::Ends, now, out);
     }
 
-    pub fn ask_dates(
+    /// A request names a partition only once. Later surveys request its other positions.
+    pub fn request_next_records(
         &mut self,
-        of: BrokerId,
-        mut offsets: Vec<(Named, i64)>,
+        (leader, lookup): (BrokerId, Lookup),
+        positions: Vec<Position>,
+        survey: &mut Survey,
         now: Now,
         out: &mut Outbox,
     ) {
-        offsets.truncate(DATES_MAX);
-        let asked = offsets.iter().cloned().collect();
-        let topics = by_topic(offsets, |((topic, partition), fetch_offset)| {
-            let partition = FetchPartition {
-                partition,
-                current_leader_epoch: -1,
-                fetch_offset,
-                last_fetched_epoch: -1,
-                log_start_offset: -1,
-                partition_max_bytes: BATCH_BYTES_MAX,
-                ..Default::default()
-            };
-            (topic, partition)
-        });
-        let topic = |(topic, partitions)| FetchTopic {
-            topic,
-            partitions,
-            ..Default::default()
-        };
-        let request = FetchRequest {
-            replica_id: -1,
-            max_bytes: DATES_BYTES_MAX,
-            session_epoch: -1,
-            topics: topics.into_iter().map(topic).collect(),
-            ..Default::default()
-        };
-        self.call(of, request, asked, FETCH_BY_NAME, now, out);
+        let (mut chosen, mut starts) = (BTreeMap::new(), BTreeMap::new());
+        for position in positions {
+            if chosen.len() < LOOKUPS_MAX
+                && !chosen.contains_key(&position.0)
+                && let Some(next) = survey.next_records.get_mut(&position)
+            {
+                next.attempts = next.attempts.saturating_add(1);
+                starts.insert(position.0.clone(), next.offset);
+                chosen.insert(position.0, position.1);
+            }
+        }
+        let call = Call::Lookups(lookup, chosen);
+        if lookup == Lookup::LogStart {
+            let request = list_offsets(starts.into_keys().collect(), EARLIEST);
+            self.call(leader, request, call, now, out);
+        } else {
+            self.call(leader, fetch(starts, lookup), call, now, out);
+        }
     }
 
     fn call(
         &mut self,
         of: BrokerId,
         request: impl Request,
-        asked: BTreeMap<Named, i64>,
-        version_max: i16,
+        call: Call,
         now: Now,
         out: &mut Outbox,
     ) {
+        let version_max = match call {
+            Call::Ends | Call::Lookups(Lookup::LogStart, _) => i16::MAX,
+            Call::Lookups(..) => FETCH_BY_NAME,
+        };
         self.last += 1;
-        self.asked.insert(self.last, asked);
+        self.by_tag.insert(self.last, call);
         let (to, deadline) = (PeerAddress::Broker(of), now.mono + TIMEOUT);
         let call = PeerCall::new(
             to,
@@ -131,110 +109,134 @@ impl Calls {
         });
     }
 
-    /// Parses a response. Partitions with errors are omitted, and the next survey retries them.
-    pub fn answered(&mut self, answer: PeerAnswer) -> Vec<(Named, Said)> {
-        let Some(asked) = self.asked.remove(&answer.tag) else {
-            return Vec::new();
-        };
-        let said = if asked.is_empty() {
-            ends(answer)
-        } else {
-            dates(answer, &asked)
-        };
-        said.unwrap_or_default()
-    }
-}
-
-fn ends(answer: PeerAnswer) -> Result<Vec<(Named, Said)>, Unanswered> {
-    let mut said = Vec::new();
-    for topic in answer.decode::<ListOffsetsRequest>()?.topics {
-        let known = topic.partitions.iter().filter(|p| p.error_code == 0);
-        said.extend(known.map(|partition| {
-            let name = (topic.name.detached(), partition.partition_index);
-            (name, Said::End(partition.offset))
-        }));
-    }
-    Ok(said)
-}
-
-fn dates(
-    answer: PeerAnswer,
-    asked: &BTreeMap<Named, i64>,
-) -> Result<Vec<(Named, Said)>, Unanswered> {
-    let mut said = Vec::new();
-    for topic in answer.decode::<FetchRequest>()?.responses {
-        for partition in topic.partitions {
-            let name = (topic.topic.detached(), partition.partition_index);
-            let Some(Records::Bytes(records)) = partition.records else {
-                continue;
-            };
-            let timestamp = timestamp_in(&records);
-            if let (Some(offset), Some(timestamp)) = (asked.get(&name), timestamp) {
-                said.push((name, Said::Timestamp(*offset, timestamp)));
+    /// Adds a response to the survey. The next survey retries the partitions with errors.
+    pub fn answered(&mut self, response: PeerAnswer, survey: &mut Survey, now: Now) {
+        match self.by_tag.remove(&response.tag) {
+            None => {}
+            Some(Call::Ends) => {
+                for (name, end) in offsets(response) {
+                    let growth = survey.partitions.entry(name).or_default();
+                    growth.saw(end, now.wall.0);
+                }
+            }
+            Some(Call::Lookups(Lookup::LogStart, chosen)) => {
+                for (name, log_start) in offsets(response) {
+                    let position = chosen.get(&name).map(|offset| (name, *offset));
+                    if let Some(next) = position.and_then(|it| survey.next_records.get_mut(&it)) {
+                        next.skip_to(log_start);
+                        next.lookup = Lookup::Committed;
+                    }
+                }
+            }
+            Some(Call::Lookups(_, chosen)) => {
+                for (name, data) in fetched(response) {
+                    if let Some(offset) = chosen.get(&name) {
+                        survey.search(&(name, *offset), |next| advance(next, data));
+                    }
+                }
             }
         }
     }
-    Ok(said)
 }
 
-/// The timestamp in a batch's header.
-fn timestamp_in(batch: &[u8]) -> Option<i64> {
-    let header = BatchHeader::parse(batch)?;
-    // Compaction replaces the base timestamp with the delete horizon.
-    let is_last = header.delete_horizon().is_some();
-    let timestamp = match header.timestamp_type() {
-        TimestampType::CreateTime if !is_last => header.base_timestamp(),
-        _ => header.max_timestamp(),
-    };
-    (timestamp.0 >= 0).then_some(timestamp.0)
-}
-
-/// Like [`Calls::ask_dates`], for a locally led partition. Deleted records get the timestamp of the first remaining
-/// record. A remote record gets its timestamp in a later survey, once it is downloaded.
-pub(super) fn date_here(
-    broker: &Broker,
-    id: TopicIdPartition,
-    offsets: &BTreeSet<i64>,
-    growth: &mut Growth,
-    now: Now,
-    out: &mut Outbox,
-) {
-    let Some(hosted) = broker.partitions.hosted(id) else {
-        return;
-    };
-    let start = hosted.partition.offsets().log_start;
-    for offset in offsets.iter().take(DATES_HERE_MAX) {
-        let wanted = PartitionRead {
-            offset: Offset(*offset).max(start),
-            bytes_max: HEADER_BYTES as u32,
-            at_least_one: true,
-            current_leader_epoch: -1,
-            last_fetched_epoch: -1,
-            from: ReadFrom::Consumer(Isolation::ReadUncommitted),
+fn list_offsets(partitions: Vec<Named>, timestamp: i64) -> ListOffsetsRequest {
+    let topics = by_topic(partitions, |(topic, partition)| {
+        let partition = ListOffsetsPartition {
+            partition_index: partition,
+            timestamp,
+            ..Default::default()
         };
-        let read = ConsumerRead {
-            hosted: &hosted,
-            wanted,
-            remote_bytes_max: wanted.bytes_max,
-            now,
-        };
-        let header =
-            match broker
-                .remote_reads
-                .read(read, |wanted| hosted.partition.read(wanted), out)
-            {
-                Ok((_, Some(RemoteRead::Records(batches)))) => Some(batches.slice()),
-                read => read.ok().and_then(|(answer, _)| answer.slice),
-            };
-        let header = header.and_then(|slice| slice.head(HEADER_BYTES as u32).read().ok());
-        if let Some(timestamp) = header.and_then(|header| timestamp_in(&header)) {
-            growth.learned(*offset, timestamp);
-        }
+        (topic, partition)
+    });
+    let topic = |(name, partitions)| ListOffsetsTopic { name, partitions };
+    ListOffsetsRequest {
+        replica_id: -1,
+        topics: topics.into_iter().map(topic).collect(),
+        ..Default::default()
     }
 }
 
+fn fetch(starts: BTreeMap<Named, i64>, lookup: Lookup) -> FetchRequest {
+    let topics = by_topic(starts, |((topic, partition), fetch_offset)| {
+        let partition = FetchPartition {
+            partition,
+            current_leader_epoch: -1,
+            fetch_offset,
+            last_fetched_epoch: -1,
+            log_start_offset: -1,
+            partition_max_bytes: BATCH_BYTES_MAX,
+            ..Default::default()
+        };
+        (topic, partition)
+    });
+    let topic = |(topic, partitions)| FetchTopic {
+        topic,
+        partitions,
+        ..Default::default()
+    };
+    FetchRequest {
+        replica_id: -1,
+        max_bytes: FETCH_BYTES_MAX,
+        isolation_level: i8::from(lookup == Lookup::Committed),
+        session_epoch: -1,
+        topics: topics.into_iter().map(topic).collect(),
+        ..Default::default()
+    }
+}
+
+fn offsets(response: PeerAnswer) -> Vec<(Named, i64)> {
+    let mut offsets = Vec::new();
+    for topic in response
+        .decode::<ListOffsetsRequest>()
+        .unwrap_or_default()
+        .topics
+    {
+        let known = topic.partitions.iter().filter(|p| p.error_code == 0);
+        offsets.extend(known.map(|p| ((topic.name.detached(), p.partition_index), p.offset)));
+    }
+    offsets
+}
+
+fn fetched(response: PeerAnswer) -> Vec<(Named, PartitionData)> {
+    let mut fetched = Vec::new();
+    for topic in response
+        .decode::<FetchRequest>()
+        .unwrap_or_default()
+        .responses
+    {
+        let partitions = topic.partitions.into_iter();
+        fetched
+            .extend(partitions.map(|data| ((topic.topic.detached(), data.partition_index), data)));
+    }
+    fetched
+}
+
+fn advance(next: &mut NextRecord, data: PartitionData) -> Option<i64> {
+    if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+        next.lookup = Lookup::LogStart;
+    }
+    if data.error_code != 0 {
+        return None;
+    }
+    let aborted = data.aborted_transactions.iter().flatten();
+    next.advance(Read {
+        batches: match &data.records {
+            Some(Records::Bytes(bytes)) => bytes,
+            _ => &[],
+        },
+        aborted: aborted
+            .map(|it| (it.producer_id, it.first_offset))
+            .collect(),
+        last_stable: data.last_stable_offset,
+        high_watermark: data.high_watermark,
+    })
+}
+
 /// Groups consecutive partitions of the same topic.
-fn by_topic<A, P>(asked: Vec<A>, one: impl Fn(A) -> (Str, P)) -> Vec<(Str, Vec<P>)> {
+fn by_topic<A, P>(
+    asked: impl IntoIterator<Item = A>,
+    one: impl Fn(A) -> (Str, P),
+) -> Vec<(Str, Vec<P>)> {
     let mut topics: Vec<(Str, Vec<P>)> = Vec::new();
     for (topic, partition) in asked.into_iter().map(one) {
         match topics.last_mut().filter(|(name, _)| *name == topic) {

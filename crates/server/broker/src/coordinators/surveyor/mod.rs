@@ -1,11 +1,12 @@
 //! Surveys the state of the local coordinators: every few seconds while metrics are being scraped, and once a minute
 //! for the console's lag history. Committed offsets are read before the end offsets are fetched from the partition
-//! leaders (which may be Apache Kafka brokers), so lag is never negative.
+//! leaders (which may be Apache Kafka brokers), so an offset beyond the end is not an artifact of timing.
 
 mod leaders;
 mod load;
+mod next_records;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::events::reply::Outbox;
 use crate::events::survey::{SeenGroups, SurveyEvent};
 use crate::survey::load::{LoadHistory, SAMPLE_INTERVAL};
 use crate::survey::{Growth, Named, SharePlace, Survey};
-use leaders::{Calls, Said};
+use leaders::Calls;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
 const WANTED_FOR: Duration = Duration::from_secs(180);
@@ -61,7 +62,9 @@ pub struct Surveyor {
 /// A survey that waits for other brokers.
 struct Begun {
     survey: Survey,
-    /// Whether the end offsets are known, so that the pending requests are for record timestamps.
+    /// The previous survey, until the end offsets are known.
+    before: Option<Arc<Survey>>,
+    /// Whether the end offsets are known, so that the pending requests are for the next records.
     has_ends: bool,
 }
 
@@ -180,6 +183,8 @@ impl Surveyor {
             shares,
             partitions: BTreeMap::new(),
             open_since: self.open_since,
+            started_ms: now.wall.0,
+            next_records: BTreeMap::new(),
         };
         let before = self.last.take();
         let image = self.broker.view.image();
@@ -203,6 +208,7 @@ impl Surveyor {
         }
         self.begun = Some(Begun {
             survey,
+            before,
             has_ends: false,
         });
         self.go_on(now, out);
@@ -223,7 +229,10 @@ impl Surveyor {
                 return self.finish(Arc::new(begun.survey), now);
             }
             begun.has_ends = true;
-            self.date_oldest(&mut begun.survey, now, out);
+            if let Some(before) = begun.before.take() {
+                begun.survey.next_records = next_records::continued(&begun.survey, &before);
+            }
+            next_records::look_up(&self.broker, &mut begun.survey, &mut self.calls, now, out);
             self.begun = Some(begun);
         }
     }
@@ -239,53 +248,9 @@ impl Surveyor {
         self.last = Some(survey);
     }
 
-    /// Looks up the timestamps of the groups' next unconsumed records, unless an earlier survey saw them arrive.
-    fn date_oldest(&mut self, survey: &mut Survey, now: Now, out: &mut Outbox) {
-        let mut undated: BTreeMap<Named, BTreeSet<i64>> = BTreeMap::new();
-        let mut look = |name: Named, offset: i64| {
-            let growth = survey.partitions.get(&name);
-            let appended = growth.and_then(|growth| growth.appended(offset, now.wall.0));
-            if appended.is_some_and(|appended| !appended.is_exact) {
-                undated.entry(name).or_default().insert(offset);
-            }
-        };
-        for (key, committed) in survey.offsets.iter().flat_map(OffsetTable::iter) {
-            look((key.topic.clone(), key.partition), committed.offset);
-        }
-        for place in &survey.shares {
-            look(place.partition.clone(), place.offset);
-        }
-        let image = self.broker.view.image();
-        let mut elsewhere: BTreeMap<BrokerId, Vec<(Named, i64)>> = BTreeMap::new();
-        for (name, offsets) in undated {
-            match leader_of(&image, &name) {
-                Some((id, leader)) if leader == self.broker.view.node() => {
-                    let growth = survey.partitions.entry(name).or_default();
-                    leaders::date_here(&self.broker, id, &offsets, growth, now, out);
-                }
-                // Request one offset now. Later surveys request the others.
-                Some((_, leader)) if leader.0 >= 0 => {
-                    let asked = offsets.first().map(|offset| (name, *offset));
-                    elsewhere.entry(leader).or_default().extend(asked);
-                }
-                _ => {}
-            }
-        }
-        for (leader, offsets) in elsewhere {
-            self.calls.ask_dates(leader, offsets, now, out);
-        }
-    }
-
     fn answered(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
-        let said = self.calls.answered(answer);
         if let Some(begun) = &mut self.begun {
-            for (name, said) in said {
-                let growth = begun.survey.partitions.entry(name).or_default();
-                match said {
-                    Said::End(end) => growth.saw(end, now.wall.0),
-                    Said::Timestamp(offset, timestamp) => growth.learned(offset, timestamp),
-                }
-            }
+            self.calls.answered(answer, &mut begun.survey, now);
         }
         self.go_on(now, out);
     }
@@ -301,15 +266,9 @@ fn open_since(shards: &[Transactions]) -> Option<Timestamp> {
 /// The partitions that groups consume, each with the lowest offset that any group still has to read.
 fn least_offsets(survey: &Survey) -> BTreeMap<Named, i64> {
     let mut least = BTreeMap::new();
-    let mut note = |name: Named, offset: i64| {
+    for (name, offset) in survey.positions() {
         let known = least.entry(name).or_insert(offset);
         *known = offset.min(*known);
-    };
-    for (key, committed) in survey.offsets.iter().flat_map(OffsetTable::iter) {
-        note((key.topic.clone(), key.partition), committed.offset);
-    }
-    for place in &survey.shares {
-        note(place.partition.clone(), place.offset);
     }
     least
 }

@@ -1,0 +1,144 @@
+//! Decides for which offsets a survey looks up the next record, and looks it up in locally led partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_base::{BrokerId, Now, Offset, TopicIdPartition};
+use milena_replica::{Isolation, PartitionRead, ReadFrom};
+
+use super::leader_of;
+use super::leaders::Calls;
+use crate::broker::Broker;
+use crate::events::reply::Outbox;
+use crate::partitions::hosted::Hosted;
+use crate::remote::reads::{ConsumerRead, RemoteRead};
+use crate::survey::next_record::{Lookup, NextRecord, Read};
+use crate::survey::{Named, Position, Survey};
+
+/// The limit for locally led partitions in one survey. The next survey continues with the rest.
+const LOCAL_LOOKUPS_MAX: usize = 10_000;
+/// One read covers many markers, or the header of a large batch.
+const READ_BYTES: u32 = 4096;
+/// An aborted transaction can have many batches.
+const READS_PER_LOOKUP_MAX: usize = 32;
+
+/// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
+pub(super) fn continued(survey: &Survey, before: &Survey) -> BTreeMap<Position, NextRecord> {
+    let end = |survey: &Survey, name: &Named| survey.partitions.get(name)?.end();
+    let kept = survey.positions().filter_map(|position| {
+        let next = *before.next_records.get(&position)?;
+        (end(survey, &position.0) >= end(before, &position.0)).then_some((position, next))
+    });
+    kept.collect()
+}
+
+/// The positions that need a lookup, those with the fewest attempts first.
+fn due(survey: &mut Survey, now: Now) -> Vec<(Position, NextRecord)> {
+    let mut searches = BTreeMap::new();
+    let mut due = BTreeMap::new();
+    for position in survey.positions() {
+        let earlier = survey.next_records.get(&position).copied();
+        let next = earlier.unwrap_or(NextRecord::at(position.1));
+        let Some(growth) = survey.partitions.get(&position.0) else {
+            continue;
+        };
+        if let Some(appended) = growth.appended(next.offset, now.wall.0) {
+            // Reading at every offset of every busy group would be expensive, and they move on anyway.
+            let is_idle = earlier.is_some() || growth.end() == Some(next.offset + 1);
+            if !appended.is_exact || is_idle && !next.is_found {
+                due.insert(position.clone(), next);
+            }
+        } else if earlier.is_none() {
+            continue;
+        }
+        searches.insert(position, next);
+    }
+    survey.next_records = searches;
+    let mut due: Vec<_> = due.into_iter().collect();
+    due.sort_by_key(|(_, next)| next.attempts);
+    due
+}
+
+/// Looks up the groups' next records and their timestamps.
+pub(super) fn look_up(
+    broker: &Broker,
+    survey: &mut Survey,
+    calls: &mut Calls,
+    now: Now,
+    out: &mut Outbox,
+) {
+    let image = broker.view.image();
+    let mut local: Vec<(TopicIdPartition, Position)> = Vec::new();
+    let mut remote: BTreeMap<(BrokerId, Lookup), Vec<Position>> = BTreeMap::new();
+    for (position, next) in due(survey, now) {
+        match leader_of(&image, &position.0) {
+            Some((id, leader)) if leader == broker.view.node() => local.push((id, position)),
+            Some((_, leader)) if leader.0 >= 0 => {
+                let positions = remote.entry((leader, next.lookup)).or_default();
+                positions.push(position);
+            }
+            _ => {}
+        }
+    }
+    for (id, position) in local.into_iter().take(LOCAL_LOOKUPS_MAX) {
+        if let Some(hosted) = broker.partitions.hosted(id) {
+            survey.search(&position, |next| search(broker, &hosted, next, now, out));
+        }
+    }
+    for ((leader, lookup), positions) in remote {
+        calls.request_next_records((leader, lookup), positions, survey, now, out);
+    }
+}
+
+/// Returns the timestamp of the next record. A remote record is found by a later survey, once it is downloaded.
+fn search(
+    broker: &Broker,
+    hosted: &Arc<Hosted>,
+    next: &mut NextRecord,
+    now: Now,
+    out: &mut Outbox,
+) -> Option<i64> {
+    next.attempts = next.attempts.saturating_add(1);
+    next.skip_to(hosted.partition.offsets().log_start.0);
+    for _ in 0..READS_PER_LOOKUP_MAX {
+        let before = *next;
+        let wanted = PartitionRead {
+            offset: Offset(next.offset),
+            bytes_max: READ_BYTES,
+            at_least_one: true,
+            current_leader_epoch: -1,
+            last_fetched_epoch: -1,
+            from: ReadFrom::Consumer(match next.lookup {
+                Lookup::Committed => Isolation::ReadCommitted,
+                _ => Isolation::ReadUncommitted,
+            }),
+        };
+        let read = ConsumerRead {
+            hosted,
+            wanted,
+            remote_bytes_max: READ_BYTES,
+            now,
+        };
+        let read_local = |wanted| hosted.partition.read(wanted);
+        let (result, remote) = broker.remote_reads.read(read, read_local, out).ok()?;
+        let slice = match remote {
+            Some(RemoteRead::Records(batches)) => Some(batches.slice()),
+            _ => result.slice,
+        };
+        let bytes = slice.map(|slice| slice.head(READ_BYTES).read());
+        let bytes = bytes.transpose().ok()?.unwrap_or_default();
+        let aborted = result.aborted.into_iter().flatten();
+        let timestamp = next.advance(Read {
+            batches: &bytes,
+            aborted: aborted
+                .map(|(producer, first)| (producer, first.0))
+                .collect(),
+            last_stable: result.last_stable.0,
+            high_watermark: result.high_watermark.0,
+        });
+        if timestamp.is_some() || *next == before {
+            return timestamp;
+        }
+    }
+    None
+}

@@ -1,0 +1,104 @@
+//! Finds the first record at or after a group's offset. Transaction markers, aborted transactions and deleted records
+//! occupy offsets, but a group is not behind because of them.
+
+use milena_records::{BatchHeader, TimestampType};
+
+/// The request that continues the search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lookup {
+    /// Only a read-committed fetch lists the aborted transactions.
+    Committed,
+    /// The search has reached an open transaction, which a read-committed fetch does not pass.
+    Uncommitted,
+    /// The offset is no longer in the log.
+    LogStart,
+}
+
+/// The state of the search for one offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NextRecord {
+    /// There is no record between the group's offset and this one.
+    pub offset: i64,
+    /// Whether there is a record at `offset` that can no longer be aborted.
+    pub is_found: bool,
+    pub lookup: Lookup,
+    /// The number of lookups so far. A survey that cannot make all lookups prefers those with the fewest.
+    pub attempts: u32,
+}
+
+/// The result of a read at [`NextRecord::offset`].
+pub(crate) struct Read<'a> {
+    /// The last batch may be incomplete.
+    pub batches: &'a [u8],
+    /// The producer id and the first offset of each aborted transaction.
+    pub aborted: Vec<(i64, i64)>,
+    pub last_stable: i64,
+    pub high_watermark: i64,
+}
+
+impl NextRecord {
+    pub fn at(offset: i64) -> NextRecord {
+        NextRecord {
+            offset,
+            is_found: false,
+            lookup: Lookup::Committed,
+            attempts: 0,
+        }
+    }
+
+    pub fn skip_to(&mut self, log_start: i64) {
+        if log_start > self.offset {
+            (self.offset, self.is_found) = (log_start, false);
+        }
+    }
+
+    /// Skips the batches without records. Returns the timestamp of the next record, if the read reaches one.
+    pub fn advance(&mut self, mut read: Read<'_>) -> Option<i64> {
+        let is_committed = self.lookup == Lookup::Committed;
+        self.lookup = Lookup::Committed;
+        for header in headers(read.batches) {
+            if has_records(&header, &mut read.aborted) {
+                self.offset = self.offset.max(header.base_offset().0);
+                self.is_found |= is_committed || !header.is_transactional();
+                return timestamp(&header);
+            }
+            self.offset = self.offset.max(header.next_offset().0);
+        }
+        if is_committed && (read.last_stable..read.high_watermark).contains(&self.offset) {
+            self.lookup = Lookup::Uncommitted;
+        }
+        None
+    }
+}
+
+fn headers(mut bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(bytes)?;
+        bytes = bytes.get(header.size()?..).unwrap_or_default();
+        Some(header)
+    })
+}
+
+/// A marker removes the transaction that it ends from `aborted`.
+fn has_records(header: &BatchHeader, aborted: &mut Vec<(i64, i64)>) -> bool {
+    let contains = |(producer, first): &(i64, i64)| {
+        *producer == header.producer_id() && *first <= header.base_offset().0
+    };
+    if header.is_control() {
+        aborted.retain(|transaction| !contains(transaction));
+        return false;
+    }
+    // Compaction keeps the last batch of a producer even if it is empty.
+    let is_empty = !header.is_old() && header.count() == 0;
+    !(is_empty || header.is_transactional() && aborted.iter().any(contains))
+}
+
+fn timestamp(header: &BatchHeader) -> Option<i64> {
+    // Compaction replaces the base timestamp with the delete horizon.
+    let is_last = header.delete_horizon().is_some();
+    let timestamp = match header.timestamp_type() {
+        TimestampType::CreateTime if !is_last => header.base_timestamp(),
+        _ => header.max_timestamp(),
+    };
+    (timestamp.0 >= 0).then_some(timestamp.0)
+}
