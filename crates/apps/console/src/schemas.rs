@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_client::ClientConfig;
 use milena_client::consumer::ConsumerRecord;
 use milena_registry::resolver::{Getting, Resolver};
-use milena_schemas::wire;
+use milena_schemas::{Notation, wire};
 
 use crate::session::Session;
 use crate::trouble::Trouble;
@@ -17,7 +17,8 @@ pub type SchemaSource = Arc<dyn Fn(ClientConfig, String) -> Getting + Send + Syn
 /// `None` if this node has no registry.
 pub fn resolver(session: &Session) -> Option<Resolver> {
     let (source, config) = (session.schemas.clone()?, session.config.clone());
-    Some(Resolver::new(move |target| source(config.clone(), target)))
+    let resolver = Resolver::new(move |target| source(config.clone(), target));
+    Some(resolver.with_notation(Notation::Readable))
 }
 
 pub fn required(session: &Session) -> Result<Resolver, Trouble> {
@@ -59,7 +60,8 @@ pub async fn encode(
     }
     let found = required(session)?.version(subject, "latest").await;
     let (id, schema) = found.map_err(trouble)?;
-    let payload = schema.encode(text, Some(message).filter(|it| !it.is_empty()));
+    let message = Some(message).filter(|it| !it.is_empty());
+    let payload = schema.encode_as(text, message, Notation::Readable);
     let payload = payload
         .map_err(|why| Trouble::wrong(format!("The JSON does not match {subject}: {why}")))?;
     Ok(wire::join(id, &payload).into())

@@ -8,7 +8,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use milena_schemas::json::Json;
 use milena_schemas::wire::{self, SchemaId};
-use milena_schemas::{Dependency, Format, Limit, Schema};
+use milena_schemas::{Dependency, Format, Limit, Notation, Schema};
 
 /// The cache is emptied when it has this many schemas, or this many bytes of their texts.
 const CACHED_MAX: usize = 1000;
@@ -24,6 +24,7 @@ pub struct Resolver {
     get: Box<dyn Fn(String) -> Getting>,
     cached: BTreeMap<String, Result<Arc<Schema>, String>>,
     cached_bytes: usize,
+    notation: Notation,
 }
 
 /// The path of a subject in the REST API.
@@ -41,7 +42,17 @@ impl Resolver {
             get: Box::new(get),
             cached: BTreeMap::new(),
             cached_bytes: 0,
+            notation: Notation::Standard,
         }
+    }
+
+    /// Sets the notation of Avro's logical types.
+    pub fn with_notation(self, notation: Notation) -> Resolver {
+        Resolver { notation, ..self }
+    }
+
+    pub fn notation(&self) -> Notation {
+        self.notation
     }
 
     /// Returns the body of a successful response. An error has the HTTP status, which is 502 if there was no response.
@@ -75,7 +86,10 @@ impl Resolver {
                 .ok()?,
         };
         let schema = self.schema(id, subject).await;
-        Some(schema.and_then(|it| it.decode(&payload).map_err(|error| error.to_string())))
+        Some(schema.and_then(|it| {
+            it.decode_as(&payload, self.notation)
+                .map_err(|error| error.to_string())
+        }))
     }
 
     /// Returns the id and the schema of a subject's version, which is a number or `latest`.

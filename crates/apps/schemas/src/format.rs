@@ -26,6 +26,16 @@ impl Format {
     }
 }
 
+/// How Avro's logical types appear in JSON.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Notation {
+    /// As their underlying types, which is the JSON encoding of Avro's specification.
+    #[default]
+    Standard,
+    /// Decimals, dates, times and UUIDs as text, such as `"19.99"` and `"2024-03-01"`.
+    Readable,
+}
+
 /// A referenced schema.
 #[derive(Debug, Clone, Copy)]
 pub struct Dependency<'a> {

@@ -35,5 +35,5 @@ mod schema;
 pub mod wire;
 
 pub use error::{Budget, Error, Limit};
-pub use format::{Dependency, Format, Incompatibility};
+pub use format::{Dependency, Format, Incompatibility, Notation};
 pub use schema::Schema;

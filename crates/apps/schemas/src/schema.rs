@@ -1,7 +1,7 @@
 //! A parsed schema of any format.
 
 use crate::error::{Budget, Error, Limit, Result, bad_data};
-use crate::format::{Dependency, Findings, Format, Incompatibility};
+use crate::format::{Dependency, Findings, Format, Incompatibility, Notation};
 use crate::json::Json;
 use crate::{avro, json_schema, protobuf};
 
@@ -114,9 +114,14 @@ impl Schema {
     /// Converts a payload, which is what follows the schema id, to compact JSON. Avro uses the JSON encoding of its
     /// specification, in which a union names its branch. Protobuf uses its canonical JSON mapping.
     pub fn decode(&self, payload: &[u8]) -> Result<String> {
+        self.decode_as(payload, Notation::Standard)
+    }
+
+    /// Like [`Schema::decode`], with a choice of notation for Avro's logical types.
+    pub fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<String> {
         Limit::RecordBytes.check(payload.len())?;
         match &self.0 {
-            Parsed::Avro(schema) => avro::decode(schema, payload),
+            Parsed::Avro(schema) => avro::decode(schema, payload, notation),
             Parsed::Json(_) => {
                 Ok(record_json(str::from_utf8(payload).map_err(bad_data)?)?.to_string())
             }
@@ -127,11 +132,21 @@ impl Schema {
     /// Validates JSON against this schema and converts it to a payload. An Avro union may omit its branch's name.
     /// `message` is the name of a Protobuf message; the default is the first message of the file.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
+        self.encode_as(json, message, Notation::Standard)
+    }
+
+    /// Like [`Schema::encode`], with a choice of notation for Avro's logical types.
+    pub fn encode_as(
+        &self,
+        json: &str,
+        message: Option<&str>,
+        notation: Notation,
+    ) -> Result<Vec<u8>> {
         Limit::RecordBytes.check(json.len())?;
         match &self.0 {
             Parsed::Protobuf(schema) => protobuf::encode(schema, json, message),
             _ if message.is_some() => Err(bad_data("only a Protobuf schema has named messages")),
-            Parsed::Avro(schema) => avro::encode(schema, &record_json(json)?),
+            Parsed::Avro(schema) => avro::encode(schema, &record_json(json)?, notation),
             Parsed::Json(schema) => {
                 let value = record_json(json)?;
                 json_schema::validate(schema, &value)?;

@@ -7,7 +7,7 @@ use milena_client::consumer::ConsumerRecord;
 use milena_client::producer::Record;
 use milena_http_client::{Client, Options as HttpOptions, Request, Tls, Url};
 use milena_registry::resolver::Resolver;
-use milena_schemas::{Limit, Schema, wire};
+use milena_schemas::{Limit, Notation, Schema, wire};
 
 use crate::connect::Properties;
 use crate::options::Options;
@@ -18,6 +18,9 @@ const TLS_PREFIX: &str = "schema.registry.";
 /// Connects to the registry that `--schema-registry` names, if any. `properties` are the Kafka client's.
 pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Resolver>, String> {
     let Some(base) = options.value("schema-registry")? else {
+        if options.has("logical-types") {
+            return Err("--logical-types requires --schema-registry.".into());
+        }
         return Ok(None);
     };
     let base = base.trim_end_matches('/').to_owned();
@@ -37,7 +40,7 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
         tls: Tls::from_keys(move |key| keys.get(&format!("{prefix}{key}")).cloned()),
         ..HttpOptions::default()
     });
-    Ok(Some(Resolver::new(move |target| {
+    let resolver = Resolver::new(move |target| {
         let (client, base, login) = (client.clone(), base.clone(), login.clone());
         Box::pin(async move {
             let url = Url::parse(&format!("{base}{target}")).map_err(|error| error.to_string())?;
@@ -52,7 +55,16 @@ pub fn resolver(options: &Options, properties: &Properties) -> Result<Option<Res
             let body = response.bytes().await.map_err(failed)?;
             Ok((status, String::from_utf8_lossy(&body).into_owned()))
         })
-    })))
+    });
+    Ok(Some(resolver.with_notation(notation(options))))
+}
+
+fn notation(options: &Options) -> Notation {
+    if options.has("logical-types") {
+        Notation::Readable
+    } else {
+        Notation::Standard
+    }
 }
 
 /// Replaces a key or value that names a schema with its JSON. A key that cannot be decoded stays as it is, because
@@ -89,14 +101,25 @@ struct Part {
     schema: Schema,
     /// The name of a Protobuf message.
     message: Option<String>,
+    notation: Notation,
 }
 
 impl Part {
     fn encode(&self, json: &Bytes) -> Result<Bytes, String> {
         let json = str::from_utf8(json).map_err(|error| error.to_string())?;
-        let payload = self.schema.encode(json, self.message.as_deref());
-        let payload =
-            payload.map_err(|error| format!("it does not match schema {}: {error}", self.id))?;
+        let encode = |notation| {
+            self.schema
+                .encode_as(json, self.message.as_deref(), notation)
+        };
+        let payload = encode(self.notation).map_err(|error| {
+            // If the other notation has another result, the error concerns a logical type.
+            let hint = if encode(Notation::Readable).as_ref() == Err(&error) {
+                ""
+            } else {
+                ". To write decimals, dates, times and UUIDs as text, add --logical-types."
+            };
+            format!("it does not match schema {}: {error}{hint}", self.id)
+        })?;
         Ok(wire::join(self.id, &payload).into())
     }
 }
@@ -130,6 +153,7 @@ impl Encoder {
                 id,
                 schema,
                 message,
+                notation: resolver.notation(),
             })
         };
         let value = load("value").await.map_err(|it| it.1)?;

@@ -1,22 +1,32 @@
-//! Converts between Avro's binary encoding and its JSON encoding. Logical types appear as their underlying types.
+//! Converts between Avro's binary encoding and its JSON encoding.
 
 use std::fmt::{Display, Write};
 
-use super::model::{Avro, Body, Named, Primitive, Type, branch_name, java_double, java_float};
+use super::decimal::DIGITS_MAX;
+use super::logical::{Binary, Logical, parse_uuid};
+use super::model::{
+    Avro, Body, Field, Named, Primitive, Type, branch_name, java_double, java_float,
+};
+use super::temporal::Temporal;
 use crate::error::{Budget, Error, Limit, Result, bad_data};
+use crate::format::Notation;
 use crate::json::{Json, Quoted};
 use crate::wire::{read_long, read_size, take, write_long};
 
-pub fn decode(schema: &Avro, payload: &[u8]) -> Result<String> {
+pub fn decode(schema: &Avro, payload: &[u8], notation: Notation) -> Result<String> {
     let mut decoder = Decoder {
         named: &schema.named,
         input: payload,
         out: String::new(),
         budget: Budget::for_conversion(),
+        notation,
     };
     if let Type::Primitive(Primitive::Bytes, _) = schema.root {
         // Confluent's serializers write a top-level `bytes` value without its length.
-        decoder.bytes(payload.len())?;
+        match decoder.logical(&schema.root) {
+            Some(Logical::Binary(kind, _)) => decoder.binary(kind, payload.len())?,
+            _ => decoder.bytes(payload.len())?,
+        }
     } else {
         decoder.value(&schema.root, 0)?;
     }
@@ -29,17 +39,42 @@ pub fn decode(schema: &Avro, payload: &[u8]) -> Result<String> {
     Ok(decoder.out)
 }
 
-pub fn encode(schema: &Avro, value: &Json) -> Result<Vec<u8>> {
-    if let Type::Primitive(Primitive::Bytes, _) = schema.root {
-        return latin1(value).ok_or_else(|| expected("bytes"));
-    }
+pub fn encode(schema: &Avro, value: &Json, notation: Notation) -> Result<Vec<u8>> {
     let mut encoder = Encoder {
         named: &schema.named,
         out: Vec::new(),
         budget: Budget::for_conversion(),
+        notation: Some(notation),
     };
     encoder.value(&schema.root, value, 0)?;
+    if let Type::Primitive(Primitive::Bytes, _) = schema.root {
+        let mut content = &encoder.out[..];
+        read_size(&mut content)?;
+        return Ok(content.into());
+    }
     Ok(encoder.out)
+}
+
+/// The work of converting a decimal with this many bytes or digits.
+fn decimal_steps(length: usize) -> usize {
+    (length.min(DIGITS_MAX) / 32).pow(2)
+}
+
+/// The logical type is searched among the properties, of which there can be any number.
+fn property_count(named: &[Named], schema: &Type) -> usize {
+    match schema {
+        Type::Primitive(_, properties) => properties.len(),
+        Type::Named(index) if matches!(named[*index].body, Body::Fixed(_)) => {
+            named[*index].properties.len()
+        }
+        _ => 0,
+    }
+}
+
+/// Whether a union consists of null and one other type.
+fn is_optional(branches: &[Type]) -> bool {
+    let is_null = |it: &Type| matches!(it, Type::Primitive(Primitive::Null, _));
+    branches.len() == 2 && branches.iter().any(is_null)
 }
 
 struct Decoder<'a> {
@@ -47,6 +82,7 @@ struct Decoder<'a> {
     input: &'a [u8],
     out: String,
     budget: Budget,
+    notation: Notation,
 }
 
 impl<'a> Decoder<'a> {
@@ -57,7 +93,16 @@ impl<'a> Decoder<'a> {
 
     fn value(&mut self, schema: &Type, depth: usize) -> Result<()> {
         Limit::Depth.check(depth)?;
-        self.budget.spend(1)?;
+        self.budget
+            .spend(1 + property_count(self.named, schema) / 8)?;
+        match self.logical(schema) {
+            Some(Logical::Temporal(kind)) => return self.temporal(kind),
+            Some(Logical::Binary(kind, size)) => {
+                let size = size.map_or_else(|| read_size(&mut self.input), Ok)?;
+                return self.binary(kind, size);
+            }
+            Some(Logical::TextUuid) | None => {}
+        }
         match schema {
             Type::Primitive(primitive, _) => self.primitive(*primitive),
             Type::Array(items, _) => self.blocks(items, false, depth),
@@ -65,6 +110,10 @@ impl<'a> Decoder<'a> {
             Type::Named(index) => self.named(&self.named[*index].body, depth),
             Type::Union(branches) => match self.choose(branches)? {
                 Type::Primitive(Primitive::Null, _) => self.put("null"),
+                // The name of the underlying type would only mislead.
+                branch if is_optional(branches) && self.logical(branch).is_some() => {
+                    self.value(branch, depth)
+                }
                 branch => {
                     self.put(format_args!(
                         "{{{}:",
@@ -75,6 +124,28 @@ impl<'a> Decoder<'a> {
                 }
             },
         }
+    }
+
+    fn logical(&self, schema: &Type) -> Option<Logical> {
+        let is_readable = self.notation == Notation::Readable;
+        is_readable.then(|| Logical::of(self.named, schema))?
+    }
+
+    /// A value that has no readable form stays a number.
+    fn temporal(&mut self, kind: Temporal) -> Result<()> {
+        let value = read_long(&mut self.input)?;
+        match kind.format(value) {
+            Some(text) => self.put(Quoted(&text)),
+            None => self.put(value),
+        }
+    }
+
+    fn binary(&mut self, kind: Binary, size: usize) -> Result<()> {
+        self.budget.spend(decimal_steps(size))?;
+        let text = kind.format(take(&mut self.input, size)?);
+        self.put(Quoted(
+            &text.ok_or_else(|| bad_data("a decimal is invalid or too long"))?,
+        ))
     }
 
     fn choose<'b, T>(&mut self, choices: &'b [T]) -> Result<&'b T> {
@@ -171,6 +242,8 @@ struct Encoder<'a> {
     named: &'a [Named],
     out: Vec<u8>,
     budget: Budget,
+    /// `None` inside a field's default, which is always in the standard notation and is not checked.
+    notation: Option<Notation>,
 }
 
 fn expected(what: &str) -> Error {
@@ -199,6 +272,53 @@ impl Encoder<'_> {
         Limit::RecordBytes.check(self.out.len())?;
         self.budget
             .spend(1 + value.as_str().map_or(0, str::len) / 64)?;
+        self.budget.spend(property_count(self.named, schema) / 8)?;
+        match (Logical::of(self.named, schema), self.notation) {
+            (Some(logical), Some(Notation::Readable)) => {
+                self.readable(logical, schema, value, depth)
+            }
+            (Some(Logical::Binary(kind, _)), Some(Notation::Standard)) => {
+                let bytes = latin1(value).unwrap_or_default();
+                self.budget.spend(decimal_steps(bytes.len()))?;
+                kind.check(&bytes)?;
+                self.underlying(schema, value, depth)
+            }
+            _ => self.underlying(schema, value, depth),
+        }
+    }
+
+    /// A date or a time can also be given as its underlying number.
+    fn readable(
+        &mut self,
+        logical: Logical,
+        schema: &Type,
+        value: &Json,
+        depth: usize,
+    ) -> Result<()> {
+        match (logical, value) {
+            (Logical::Temporal(_), Json::Number(_)) => self.underlying(schema, value, depth)?,
+            (Logical::Temporal(kind), _) => {
+                let units = value.as_str().and_then(|text| kind.parse(text));
+                let wrong = || bad_data(format!("expected {}", kind.description()));
+                write_long(&mut self.out, units.ok_or_else(wrong)?);
+            }
+            (Logical::Binary(kind, size), _) => {
+                let bytes = kind.parse(value, size)?;
+                self.budget.spend(decimal_steps(bytes.len()))?;
+                match size {
+                    Some(_) => self.out.extend(bytes),
+                    None => self.sized(&bytes),
+                }
+            }
+            (Logical::TextUuid, _) => {
+                parse_uuid(value)?;
+                self.underlying(schema, value, depth)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn underlying(&mut self, schema: &Type, value: &Json, depth: usize) -> Result<()> {
         match (schema, value) {
             (Type::Primitive(primitive, _), _) => self
                 .primitive(*primitive, value)
@@ -251,6 +371,9 @@ impl Encoder<'_> {
         for (index, branch) in branches.iter().enumerate() {
             write_long(&mut self.out, index as i64);
             match self.value(branch, value, depth) {
+                // That a value is not null explains less than the error of any other branch.
+                Err(Error::Data(_))
+                    if index > 0 && matches!(branch, Type::Primitive(Primitive::Null, _)) => {}
                 Err(error @ Error::Data(_)) => last = error,
                 done => return done,
             }
@@ -264,8 +387,7 @@ impl Encoder<'_> {
         match (&named.body, value) {
             (Body::Record { fields, .. }, Json::Object(members)) => {
                 self.budget.spend(members.len() + fields.len())?;
-                let mut values: Vec<Option<&Json>> =
-                    fields.iter().map(|it| it.default.as_ref()).collect();
+                let mut values: Vec<Option<&Json>> = vec![None; fields.len()];
                 for (key, value) in members {
                     let position = named.positions.get(key).ok_or_else(|| {
                         bad_data(format!("{} has no field '{key}'", named.name.full))
@@ -273,14 +395,7 @@ impl Encoder<'_> {
                     values[*position] = Some(value);
                 }
                 for (field, value) in fields.iter().zip(values) {
-                    let value = value.ok_or_else(|| {
-                        bad_data(format!("the field '{}' is missing", field.name))
-                    })?;
-                    self.value(&field.schema, value, depth + 1)
-                        .map_err(|error| match error {
-                            Error::Data(reason) => bad_data(format!("{}: {reason}", field.name)),
-                            other => other,
-                        })?;
+                    self.field(field, value, depth + 1)?;
                 }
             }
             (Body::Enum { .. }, Json::String(symbol)) => {
@@ -297,6 +412,19 @@ impl Encoder<'_> {
             _ => return Err(wrong()),
         }
         Ok(())
+    }
+
+    fn field(&mut self, field: &Field, value: Option<&Json>, depth: usize) -> Result<()> {
+        let missing = || bad_data(format!("the field '{}' is missing", field.name));
+        let notation = self.notation;
+        self.notation = value.and(notation);
+        let value = value.or(field.default.as_ref());
+        let result = value.map(|value| self.value(&field.schema, value, depth));
+        self.notation = notation;
+        result.ok_or_else(missing)?.map_err(|error| match error {
+            Error::Data(reason) => bad_data(format!("{}: {reason}", field.name)),
+            other => other,
+        })
     }
 
     fn primitive(&mut self, primitive: Primitive, value: &Json) -> Option<()> {

@@ -6,9 +6,12 @@
 
 mod compatibility;
 mod data;
+mod decimal;
+mod logical;
 mod model;
 mod parse;
 mod print;
+mod temporal;
 
 pub use compatibility::compare;
 pub use data::{decode, encode};

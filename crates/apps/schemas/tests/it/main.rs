@@ -3,6 +3,7 @@
 mod avro;
 mod evolution;
 mod json_schema;
+mod logical_types;
 mod mutations;
 mod protobuf;
 

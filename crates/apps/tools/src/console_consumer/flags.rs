@@ -28,6 +28,7 @@ pub const SPEC: Spec = Spec {
         value("formatter-property", "prop", FORMATTER_HELP),
         value("formatter-config", "config file", "Read the formatter's properties from this file; --formatter-property overrides them."),
         value("schema-registry", "URL", "Print keys and values that name a schema of this registry as JSON. The consumer's property basic.auth.user.info=USER:PASSWORD logs in."),
+        switch("logical-types", "With --schema-registry, print Avro's decimals, dates, times and UUIDs as text, such as \"19.99\"."),
         switch("from-beginning", "If the group has no committed offset, start at the earliest offset instead of the latest."),
         value("max-messages", "num_messages", "Exit after this number of records."),
         value("timeout-ms", "timeout_ms", "Exit if no record arrives for this many milliseconds."),

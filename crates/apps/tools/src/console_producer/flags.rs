@@ -91,6 +91,10 @@ pub const SPEC: Spec = Spec {
         )
         .or("102400"),
         value("schema-registry", "URL", SCHEMA_HELP),
+        switch(
+            "logical-types",
+            "With --schema-registry, read Avro's decimals, dates, times and UUIDs as text, such as \"19.99\".",
+        ),
         value("property", "prop", "Deprecated: use --reader-property."),
         value("reader-property", "prop", READER_HELP),
         value(
