@@ -124,16 +124,9 @@ fn without_prefix<'a>(keys: &'a Keys, prefix: &'a str) -> impl Iterator<Item = (
     pairs.filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?.into(), value.clone())))
 }
 
-/// Lets the console read the registry.
+/// Lets the console use the registry.
 pub fn source(registry: &Registry) -> SchemaSource {
-    let local = registry.local();
-    Arc::new(move |user, target| {
-        let local = local.clone();
-        Box::pin(async move {
-            let response = local.get(user, &target).await;
-            Ok((response.status, response.body))
-        })
-    })
+    SchemaSource::new(registry)
 }
 
 /// `milena schema-registry`.

@@ -93,9 +93,9 @@ class Chromium:
     def picture(self, name):
         (self.pictures / f"{name}.png").write_bytes(base64.b64decode(self.ask("GET", "/screenshot")))
 
-    def look(self, dark=False, width=1280):
+    def look(self, dark=False, width=1280, height=900):
         scheme = {"features": [{"name": "prefers-color-scheme", "value": "dark" if dark else "light"}]}
-        size = {"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 800}
+        size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 800}
         for command, parameters in (("setEmulatedMedia", scheme), ("setDeviceMetricsOverride", size)):
             self.ask("POST", "/goog/cdp/execute", {"cmd": f"Emulation.{command}", "params": parameters})
 
@@ -225,4 +225,5 @@ def main():
         browser.end()
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -46,7 +46,8 @@ function prepare(part) {
     const own = new Date(time.dateTime);
     if (!isNaN(own)) {
       time.title = time.textContent;
-      time.textContent = own.toLocaleString();
+      const local = new Date(own - own.getTimezoneOffset() * 60000);
+      time.textContent = local.toISOString().replace("T", " ").replace("Z", "");
     }
   }
   // Browsers provide the clipboard only in secure contexts.
@@ -77,6 +78,11 @@ async function refresh(part) {
 }
 
 document.addEventListener("input", (event) => event.target.form && follow(event.target.form));
+// The whole line of a record expands it, unless the user is selecting text.
+document.addEventListener("click", (event) => {
+  const details = event.target.closest("details") ? null : event.target.closest(".records tr")?.querySelector("details");
+  if (details && document.getSelection().isCollapsed) details.open = !details.open;
+});
 prepare(document);
 for (const part of document.querySelectorAll("[data-fresh]")) {
   setInterval(() => refresh(part), 1000 * part.dataset.fresh);

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use milena_base::ErrorCode;
 use milena_client::consumer::list_offsets;
-use milena_client::{Client, Error, Target, now_millis};
+use milena_client::{Client, Error, now_millis};
+use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsResult;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{DescribeLogDirsRequest, Request, Str};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::trouble::Trouble;
 
@@ -24,20 +25,17 @@ const SEEN_TRIES: usize = 20;
 const KNOWN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends a request to each broker. The client must already know the cluster's nodes.
-pub async fn each_broker<R: Request>(
+async fn each_broker<R: Request>(
     client: &mut Client,
-    brokers: impl IntoIterator<Item = i32>,
     request: &R,
 ) -> BTreeMap<i32, Result<R::Response, Error>> {
-    let silent = |broker| Error::NotKnown(format!("broker {broker} does not respond"));
+    let brokers: Vec<i32> = client.nodes().keys().copied().collect();
     let mut sent = Vec::new();
-    for broker in brokers {
-        let connection = timeout(BROKER_MAX, client.connection(Target::Node(broker))).await;
-        let connection = connection.unwrap_or_else(|_| Err(silent(broker)));
-        sent.push((
-            broker,
-            connection.and_then(|connection| connection.send(request)),
-        ));
+    for (broker, connection) in client
+        .connections(&brokers, Instant::now() + BROKER_MAX)
+        .await
+    {
+        sent.push((broker, connection.and_then(|it| it.send(request))));
     }
     let mut responses = BTreeMap::new();
     for (broker, pending) in sent {
@@ -53,12 +51,24 @@ pub async fn each_broker<R: Request>(
 /// The log directories of each broker, or the error.
 pub type Directories = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>, Error>>;
 
+/// The replicas of one topic, or of all topics.
 pub async fn directories(
     client: &mut Client,
-    brokers: impl IntoIterator<Item = i32>,
-    request: &DescribeLogDirsRequest,
+    topic: Option<&MetadataResponseTopic>,
 ) -> Directories {
-    let responses = each_broker(client, brokers, request).await;
+    let only = |topic: &MetadataResponseTopic| DescribableLogDirTopic {
+        topic: topic.name.clone().unwrap_or_default(),
+        partitions: topic
+            .partitions
+            .iter()
+            .map(|it| it.partition_index)
+            .collect(),
+    };
+    // Null selects all topics. The default, an empty list, selects none.
+    let request = DescribeLogDirsRequest {
+        topics: topic.map(|topic| vec![only(topic)]),
+    };
+    let responses = each_broker(client, &request).await;
     let described = responses.into_iter().map(|(broker, response)| {
         let results = response.and_then(|response| {
             Error::check(response.error_code, None)?;
@@ -67,6 +77,29 @@ pub async fn directories(
         (broker, results)
     });
     described.collect()
+}
+
+/// A sentence about the brokers that did not describe their log directories, if there are any.
+pub fn unreported(directories: &Directories) -> Option<String> {
+    let error = directories.values().find_map(|dirs| dirs.as_ref().err())?;
+    let failed = directories.iter().filter(|(_, dirs)| dirs.is_err());
+    let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
+    Some(format!(
+        "The replicas on broker {} are unknown: {error}",
+        brokers.join(", ")
+    ))
+}
+
+/// The sum of the local sizes. It is unknown if the size of any partition is.
+pub fn topic_bytes(
+    topic: &MetadataResponseTopic,
+    sizes: &BTreeMap<(&str, i32), Size>,
+) -> Option<i64> {
+    let name = topic.name.as_deref().unwrap_or_default();
+    let partitions = topic.partitions.iter();
+    partitions
+        .map(|it| Some(sizes.get(&(name, it.partition_index))?.local))
+        .sum()
 }
 
 /// A partition's bytes.

@@ -13,9 +13,11 @@
 
 mod ask;
 mod connector;
+mod lag;
 mod load;
 mod pages;
 mod parts;
+mod peek;
 mod proxy;
 mod random;
 mod schemas;

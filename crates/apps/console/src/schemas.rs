@@ -1,32 +1,121 @@
-//! Reads this node's schema registry with the permissions of the logged-in user.
+//! Uses this node's schema registry with the permissions of the logged-in user.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use bytes::Bytes;
-use milena_client::ClientConfig;
+use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
-use milena_registry::resolver::{Getting, Resolver};
+use milena_registry::resolver::Resolver;
+use milena_registry::service::{Local, LocalUser, Registry};
+use milena_schemas::json::Json;
 use milena_schemas::{Notation, wire};
 
+use crate::parts::quoted;
 use crate::session::Session;
 use crate::trouble::Trouble;
 
-/// Handles a GET request of the registry's API as the user that the configuration connects as.
-pub type SchemaSource = Arc<dyn Fn(ClientConfig, String) -> Getting + Send + Sync>;
+/// This node's registry.
+#[derive(Clone)]
+pub struct SchemaSource {
+    /// The URL for clients.
+    pub(crate) url: String,
+    local: Local,
+}
+
+impl SchemaSource {
+    pub fn new(registry: &Registry) -> SchemaSource {
+        SchemaSource {
+            url: registry.url.clone(),
+            local: registry.local(),
+        }
+    }
+}
+
+/// The registry's REST API, for one page.
+pub struct Api {
+    user: Rc<LocalUser>,
+    url: String,
+    /// The name of the user, if there is a login.
+    login: Option<String>,
+}
+
+impl Api {
+    pub fn required(session: &Session) -> Result<Api, Trouble> {
+        let why = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
+        let source = session
+            .schemas
+            .as_ref()
+            .ok_or_else(|| Trouble::not_there(why))?;
+        let user = source
+            .local
+            .user(session.config.clone(), session.authorization.clone());
+        Ok(Api {
+            user: Rc::new(user),
+            url: source.url.clone(),
+            login: session.user.clone(),
+        })
+    }
+
+    pub async fn get(&self, target: &str) -> Result<Json, Trouble> {
+        self.send("GET", target, None).await
+    }
+
+    pub async fn send(
+        &self,
+        method: &str,
+        target: &str,
+        body: Option<Json>,
+    ) -> Result<Json, Trouble> {
+        let body = body.map(|body| body.to_string()).unwrap_or_default();
+        let response = self.user.send(method, target, &body).await;
+        let json =
+            Json::parse(&response.body).map_err(|error| Trouble::new(502, error.to_string()))?;
+        if response.status == 200 {
+            return Ok(json);
+        }
+        Err(Trouble::new(
+            response.status,
+            json.text("message").unwrap_or(&response.body),
+        ))
+    }
+
+    /// The equivalent command line.
+    pub fn curl(&self, arguments: &str, target: &str) -> Markup {
+        let url = quoted(&format!("{}{target}", self.url), "url");
+        html! {
+            div.line { code {
+                "curl " @if let Some(user) = &self.login { "-u " (quoted(user, "user")) " " } (arguments) " " (url)
+            } }
+        }
+    }
+
+    fn into_resolver(self) -> Resolver {
+        let resolver = Resolver::new(move |target| {
+            let user = self.user.clone();
+            Box::pin(async move {
+                let response = user.send("GET", &target, "").await;
+                Ok((response.status, response.body))
+            })
+        });
+        resolver.with_notation(Notation::Readable)
+    }
+}
 
 /// `None` if this node has no registry.
 pub fn resolver(session: &Session) -> Option<Resolver> {
-    let (source, config) = (session.schemas.clone()?, session.config.clone());
-    let resolver = Resolver::new(move |target| source(config.clone(), target));
-    Some(resolver.with_notation(Notation::Readable))
+    required(session).ok()
 }
 
-pub fn required(session: &Session) -> Result<Resolver, Trouble> {
-    let why = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
-    resolver(session).ok_or_else(|| Trouble::not_there(why))
+fn required(session: &Session) -> Result<Resolver, Trouble> {
+    Api::required(session).map(Api::into_resolver)
 }
 
-pub fn trouble((status, why): (u16, String)) -> Trouble {
+/// The value of `--schema-registry`; empty if this node has no registry.
+pub fn url(session: &Session) -> &str {
+    session.schemas.as_ref().map_or("", |source| &source.url)
+}
+
+fn trouble((status, why): (u16, String)) -> Trouble {
     Trouble::new(status, why)
 }
 

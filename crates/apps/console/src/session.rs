@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use milena_client::{ClientConfig, Forwarding};
 use milena_web::Secret;
 
@@ -29,6 +31,8 @@ pub struct Session {
     is_closed: Arc<AtomicBool>,
     /// The client configuration, including the user's credentials.
     pub config: ClientConfig,
+    /// The same credentials as an HTTP header, for a schema registry that forwards a change to another node.
+    pub authorization: Option<String>,
     /// This node's schema registry, if it has one.
     pub schemas: Option<SchemaSource>,
     /// The token in each of the session's forms, which other sites cannot know.
@@ -40,9 +44,17 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(user: Option<String>, config: ClientConfig, ends: bool) -> io::Result<Arc<Session>> {
+    /// `login` is a user name and a password.
+    pub fn new(
+        login: Option<(&str, &str)>,
+        config: ClientConfig,
+        ends: bool,
+    ) -> io::Result<Arc<Session>> {
+        let basic =
+            |(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
         Ok(Arc::new(Session {
-            user,
+            user: login.map(|(user, _)| user.to_owned()),
+            authorization: login.map(basic),
             is_closed: Arc::default(),
             config,
             schemas: None,

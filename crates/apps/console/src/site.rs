@@ -17,6 +17,7 @@ use crate::visit::{Grow, Page, Shown, Visit, new_client};
 
 const STYLE: &str = include_str!("../assets/console.css");
 const SCRIPT: &str = include_str!("../assets/console.js");
+const ERROR_TITLE: &str = "Request failed";
 /// Percent-encoding can triple a record of one megabyte.
 const FORM_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The limit for forms before a login.
@@ -191,6 +192,7 @@ impl Site {
         };
         match shown {
             Ok(Shown::Page(title, body)) => html(200, frame(&title).around(&body)),
+            Ok(Shown::Rejected(status, title, body)) => html(status, frame(&title).around(&body)),
             Ok(Shown::Growing(title, grow)) => {
                 // A random marker cannot occur in the page by accident.
                 let here = random::token().unwrap_or_default();
@@ -198,7 +200,10 @@ impl Site {
             }
             Ok(Shown::Moved(to)) => Response::see_other(&to),
             Ok(Shown::Other(response)) => guarded(response),
-            Err(why) => self.error_page(Some(&session), &why),
+            Err(why) => {
+                let title = page.name.unwrap_or(ERROR_TITLE);
+                html(why.status, frame(title).around(&trouble(&why)))
+            }
         }
     }
 
@@ -206,7 +211,7 @@ impl Site {
         let frame = Frame {
             session,
             page: None,
-            title: "Request failed",
+            title: ERROR_TITLE,
             notice: None,
         };
         html(why.status, frame.around(&trouble(why)))

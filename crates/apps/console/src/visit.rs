@@ -47,6 +47,12 @@ impl Visit {
         pairs.get(name).unwrap_or_default().trim()
     }
 
+    /// A multi-line field of the form. Leading and trailing spaces are kept. Browsers send line breaks as CRLF.
+    pub fn text_area(&self, name: &str) -> String {
+        let text = self.form.as_ref().and_then(|form| form.get(name));
+        text.unwrap_or_default().replace("\r\n", "\n")
+    }
+
     /// Redirects to a page, which shows the notice.
     pub fn done(&self, notice: impl Into<String>, path: &str) -> Result<Shown, Trouble> {
         let key = self.session.add_notice(notice.into());
@@ -79,6 +85,8 @@ pub type Grow = Box<dyn FnOnce(Pieces) -> Pin<Box<dyn Future<Output = io::Result
 pub enum Shown {
     /// A title and a body.
     Page(String, Markup),
+    /// A status, a title and a body that shows a form again, so that its input is not lost.
+    Rejected(u16, String, Markup),
     /// A redirect.
     Moved(String),
     /// A title and a streamed body. Streaming stops when the browser closes the page.

@@ -1,6 +1,8 @@
-//! Uses each page of the console in a real Chromium, and tests it with 10,000 topics.
+//! Uses each page of the console in a real Chromium, compares its figures with a cluster whose contents are known, and
+//! tests it with 10,000 topics.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -9,10 +11,9 @@ use milena_client::{Client, ClientConfig, Error, Target};
 use milena_protocol::CreateTopicsRequest;
 use milena_protocol::create_topics_request::CreatableTopic;
 
-use super::java;
 use super::place::Place;
-use super::python;
-use super::server::{End, Maker, Server};
+use super::server::{self, End, Maker, Server};
+use super::{examples, java, python};
 
 const TOPICS: usize = 10_000;
 /// Topics per request. More do not fit into one metadata batch.
@@ -59,8 +60,21 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
     }
     visited.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
     server.end(End::Clean)?;
+    compare_figures(&pictures, with_many_topics)?;
     println!("  pictures are in {}", pictures.display());
     Ok(())
+}
+
+/// The script starts its own cluster of three nodes.
+fn compare_figures(pictures: &Path, with_many_topics: bool) -> Result<(), String> {
+    let script = java::root().join("dev/interop/python/console_figures.py");
+    let mut command = Command::new(examples::python()?);
+    command
+        .arg("-B")
+        .arg(script)
+        .arg(server::milena()?)
+        .arg(pictures);
+    python::run(command.args(with_many_topics.then_some("5000")))
 }
 
 fn make_topics(bootstrap: &str) -> Result<(), String> {

@@ -250,7 +250,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "console-short",
-        "every page of the console in Chromium",
+        "every page of the console in Chromium, and its figures against a known cluster",
         console::run_short,
     ),
     (
@@ -330,7 +330,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "console",
-        "every page of the console in Chromium, also with 10,000 topics",
+        "the part `console-short`, and the same pages with 5,000 and 10,000 topics",
         console::run,
     ),
     (

@@ -22,6 +22,8 @@ pub struct ConsumerRecord {
     pub headers: Vec<Header>,
     /// −1 if the batch has none.
     pub leader_epoch: i32,
+    /// The producer id, if the record is part of a transaction.
+    pub transactional_producer: Option<i64>,
     /// The number of deliveries in a share group, including this one. `None` for other consumers.
     pub delivery_count: Option<i16>,
 }
@@ -39,6 +41,7 @@ pub struct Fetched {
     /// The offset after the batch of `current`.
     batch_end: i64,
     timestamp_type: TimestampType,
+    transactional_producer: Option<i64>,
     pub leader_epoch: i32,
     check_crcs: bool,
 }
@@ -70,6 +73,7 @@ impl Fetched {
             current: VecDeque::new(),
             batch_end: offset,
             timestamp_type: TimestampType::CreateTime,
+            transactional_producer: None,
             leader_epoch: -1,
             check_crcs,
         }
@@ -109,6 +113,7 @@ impl Fetched {
         self.batch_end = header.next_offset().0;
         self.leader_epoch = header.leader_epoch_raw();
         self.timestamp_type = header.timestamp_type();
+        self.transactional_producer = header.is_transactional().then(|| header.producer_id());
         let skipped = self.is_aborted(batch);
         if skipped || header.is_control() {
             return Ok(());
@@ -156,6 +161,7 @@ impl Fetched {
             value: record.value,
             headers: record.headers,
             leader_epoch: self.leader_epoch,
+            transactional_producer: self.transactional_producer,
             delivery_count: None,
         }
     }

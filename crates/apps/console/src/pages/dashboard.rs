@@ -1,18 +1,21 @@
 //! The first page: the cluster's health, its load over the last hour, and its brokers and controllers.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::Snapshot;
 use milena_admin::health::{self, Level, Report, VoterStatus};
-use milena_admin::snapshot::{Broker, LogDir, Quorum, ReplicaState};
+use milena_admin::snapshot::{Quorum, ReplicaState};
 use milena_client::{Client, Error, groups};
 use tokio::time::timeout;
 
+use super::brokers::{TIMEOUT, brokers};
+use super::groups::committed;
+use crate::lag;
 use crate::load::{Load, STEP_SECONDS};
-use crate::parts::{Series, byte_rate, bytes, count, left, right, table, throughput, timeline};
+use crate::parts::{
+    Series, bytes, count, left, produce_latency, right, table, throughput, tiles, timeline,
+};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit, new_client};
 
@@ -22,7 +25,6 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-const TIMEOUT: Duration = Duration::from_secs(4);
 /// The number of groups whose lag is compared, and the number that the chart shows.
 const GROUPS_COMPARED_MAX: usize = 1000;
 const GROUPS_SHOWN: usize = 3;
@@ -33,6 +35,8 @@ struct Lags {
     largest: Vec<(String, Vec<(i32, i64)>)>,
     /// The number of groups whose lag was not determined.
     omitted: usize,
+    /// One for each group with an offset beyond the end.
+    warnings: Vec<String>,
 }
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -44,6 +48,17 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let lags =
         lags.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
     let mut report = Report::default();
+    for warning in lags
+        .iter()
+        .flat_map(|lags| &lags.warnings)
+        .take(GROUPS_SHOWN)
+    {
+        report.problem(
+            "groups",
+            warning,
+            "Stop its members, and reset its offsets on its page.",
+        );
+    }
     let details = match &snapshot {
         Ok(snapshot) => {
             health::check(
@@ -76,16 +91,18 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 async fn lags(client: &mut Client) -> Result<Lags, Error> {
     let mut all = groups::list_all(client).await?;
     all.retain(|group| group.group_type != "Share");
-    let progress =
-        super::groups::progress(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
-    let mut known: Vec<(String, i64)> = progress
-        .into_iter()
-        .filter_map(|(id, progress)| Some((id, progress.lag?)))
+    let offsets = committed(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
+    let fetched = lag::Lags::fetch(client, offsets.values(), lag::SMALL_LAG_MAX).await;
+    let totals = || offsets.iter().map(|(id, own)| (id, fetched.total(own)));
+    let complete = totals().filter(|(_, lag)| lag.unknown + lag.beyond_end == 0);
+    let mut known: Vec<(String, i64)> = complete
+        .map(|(id, lag)| (id.clone(), lag.records))
         .collect();
     known.sort_by_key(|(_, lag)| Reverse(*lag));
     let mut lags = Lags {
         largest: Vec::new(),
         omitted: all.len().saturating_sub(known.len()),
+        warnings: totals().filter_map(|(id, lag)| lag.warning(id)).collect(),
     };
     for (id, lag) in known.into_iter().take(GROUPS_SHOWN) {
         let history = groups::lag_history(client, &id).await.unwrap_or_default();
@@ -152,7 +169,7 @@ fn totals(snapshot: &Snapshot) -> Markup {
         .sum();
     // Without the quorum, the in-sync replicas may be outdated.
     let if_known = |is_known: bool, value: String| if is_known { value } else { "–".to_owned() };
-    let tiles = [
+    let figures = [
         (
             "Brokers online",
             format!("{online} of {}", snapshot.brokers.len()),
@@ -168,15 +185,7 @@ fn totals(snapshot: &Snapshot) -> Markup {
         ),
         ("Stored", if_known(is_complete, bytes(stored as i64))),
     ];
-    html! { dl.tiles { @for (name, value) in tiles { div { dt { (name) } dd { (value) } } } } }
-}
-
-fn latency(micros: i64) -> String {
-    if micros < 0 {
-        "–".into()
-    } else {
-        format!("{:.1} ms", micros as f64 / 1000.0)
-    }
+    tiles(&figures.map(|(name, value)| (name, html! { (value) })))
 }
 
 fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
@@ -187,10 +196,6 @@ fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
             step_seconds: STEP_SECONDS,
         }]
     };
-    let p99 = one(
-        "Slowest broker",
-        load.series(|sample| sample.produce_p99_micros, i64::max),
-    );
     let under_replicated = load.series(
         |sample| sample.under_replicated_partitions.into(),
         i64::saturating_add,
@@ -206,7 +211,7 @@ fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
     html! {
         div.charts.grid {
             (throughput(load))
-            (timeline("Produce latency (p99)", &p99, latency))
+            (produce_latency(load, "Slowest broker"))
             (timeline("Under-replicated partitions", &one("Partitions", under_replicated), count))
             (timeline("Largest consumer lags (records)", &largest, count))
         }
@@ -215,66 +220,6 @@ fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
             Ok(Lags { omitted: 0, .. }) => {},
             Ok(lags) => p.soft { "Groups whose lag was not determined: " (lags.omitted) "." },
             Err(error) => p.soft { "The consumer lags are unknown: " (error) },
-        }
-    }
-}
-
-fn brokers(snapshot: &Snapshot, load: &Load) -> Markup {
-    let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
-    for (_, _, partition) in snapshot.partitions() {
-        *leaders.entry(partition.leader.unwrap_or(-1)).or_default() += 1;
-        for id in &partition.replicas {
-            *replicas.entry(*id).or_default() += 1;
-        }
-    }
-    let row = |broker: &Broker| {
-        let (id, sample) = (broker.id, load.latest(broker.id));
-        let text = |value: Option<String>| html! { (value.unwrap_or("–".into())) };
-        vec![
-            html! { (id) },
-            html! { (broker.address) @if let Some(rack) = &broker.rack { " " span.soft { (rack) } } },
-            broker_state(broker),
-            html! { (count(leaders.get(&id).copied().unwrap_or(0))) },
-            html! { (count(replicas.get(&id).copied().unwrap_or(0))) },
-            text(sample.map(|sample| byte_rate(sample.bytes_in_per_sec))),
-            text(sample.map(|sample| byte_rate(sample.bytes_out_per_sec))),
-            text(sample.map(|sample| latency(sample.produce_p99_micros))),
-            html! { @if let Ok(dirs) = &broker.log_dirs { @for dir in dirs { (disk(dir)) } } @else { "–" } },
-        ]
-    };
-    let columns = [
-        left("Broker"),
-        left("Address"),
-        left("State"),
-        right("Leaders"),
-        right("Replicas"),
-        right("Bytes in"),
-        right("Bytes out"),
-        right("Produce p99"),
-        left("Disks"),
-    ];
-    table(&columns, snapshot.brokers.values().map(row))
-}
-
-fn broker_state(broker: &Broker) -> Markup {
-    html! {
-        @if broker.is_fenced { span.bad { "fenced" } }
-        @else if broker.reached.is_err() { span.bad { "unreachable" } }
-        @else if broker.is_cordoned() { "cordoned" }
-        @else { "online" }
-    }
-}
-
-fn disk(dir: &LogDir) -> Markup {
-    html! {
-        div.disk title=(dir.path) {
-            @if dir.error.is_some() { span.bad { "offline" } " " (dir.path) }
-            @else if let Some((total, free)) = dir.total_bytes.zip(dir.usable_bytes) {
-                meter min="0" max=(total) high=(total / 100 * 85) optimum="0" value=(total.saturating_sub(free)) { }
-                " " (bytes(free as i64)) " free"
-            }
-            @else { (dir.path) }
-            @if dir.is_cordoned { " " span.soft { "cordoned" } }
         }
     }
 }

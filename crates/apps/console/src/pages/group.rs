@@ -1,16 +1,15 @@
 //! One group: its members and their partitions, and its lag in records and in time, now and over the last hour.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, Group, Lag, Member};
-use milena_client::now_millis;
+use milena_client::{Client, Error};
 use milena_web::path;
-use tokio::time::Instant;
 
-use super::records::reader::Reader;
+use super::brokers;
+use crate::lag::{Lags, Offsets};
 use crate::parts::{
     self, Button, check_confirmed, confirm, count, form, hidden, last_hour, left, many, right,
     span, table,
@@ -26,9 +25,6 @@ pub const PAGE: Page = Page {
 
 /// The pages of a group, by the last part of their path.
 const TABS: [(&str, &str); 2] = [("", "Members and lag"), ("offsets", "Reset offsets")];
-/// The number of partitions for which the time lag is determined.
-const READ_MAX: usize = 50;
-const READ_TIME: Duration = Duration::from_secs(1);
 
 pub fn tabs(group: &str, here: &str) -> Markup {
     parts::tabs("This group", &["groups", group], &TABS, here)
@@ -41,26 +37,59 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         groups::delete(&mut visit.client, &id).await?;
         return visit.done(format!("The group {id} was deleted."), "/groups");
     }
-    let mut group = groups::describe(&mut visit.client, &id).await?;
-    groups::add_offsets(&mut visit.client, &mut group).await?;
-    let waiting = waiting(&visit, &group).await;
-    let lags = groups::lag_history(&mut visit.client, &id).await;
+    let group = describe(&mut visit.client, &id).await?;
+    let offsets = groups::committed_by(&mut visit.client, &id)
+        .await?
+        .into_iter();
+    let offsets: Offsets = offsets
+        .map(|(partition, (offset, _))| (partition, offset))
+        .collect();
+    // The partitions without a committed offset are included for their end offsets.
+    let assigned = group.members.iter().flat_map(|member| &member.assigned);
+    let assigned: Offsets = assigned
+        .map(|partition| (partition.clone(), i64::MAX))
+        .collect();
+    let lags = Lags::fetch(&mut visit.client, [&offsets, &assigned], i64::MAX).await;
+    let samples = groups::lag_history(&mut visit.client, &id).await;
     Shown::page(
         id.clone(),
         html! {
             (tabs(&id, ""))
             div id="now" data-fresh="5" {
+                @if let Some(warning) = lags.total(&offsets).warning(&id) {
+                    p.trouble role="alert" {
+                        (warning) " The partition lost records, or a client committed a wrong offset. "
+                        a href=(path(&["groups", &id, "offsets"])) { "Reset the offsets" } "."
+                    }
+                }
                 (state(&group))
                 @if !group.members.is_empty() { h2 { "Members" } (members(&group.members)) }
                 h2 { "Offsets" }
-                (progress(&group, &waiting))
+                (progress(&group, &offsets, &lags))
                 h2 { "Last hour" }
-                (history(&lags.unwrap_or_default()))
+                (history(&samples.unwrap_or_default()))
             }
             (visit.tools.line("kafka-consumer-groups", "--describe --group {group}", &[("group", &id)]))
-            @if group.members.is_empty() { (deletion(&visit, &id)) }
+            @if group.state == "Empty" { (deletion(&visit, &id)) }
         },
     )
+}
+
+/// Other kinds of groups, such as those of Kafka Streams and Connect, are shown without their members.
+async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
+    let error = match groups::describe(client, id).await {
+        Err(error) if !error.is_retriable() => error,
+        described => return described,
+    };
+    let mut listed = groups::list_all(client).await?.into_iter();
+    let listed = listed.find(|group| group.id == id).ok_or(error)?;
+    let coordinator = client.coordinator_once(&id.to_owned().into()).await?;
+    Ok(Group {
+        id: listed.id,
+        coordinator: groups::coordinator(&coordinator),
+        state: listed.state,
+        ..Group::default()
+    })
 }
 
 fn state(group: &Group) -> Markup {
@@ -69,7 +98,7 @@ fn state(group: &Group) -> Markup {
         dl {
             dt { "State" } dd { (group.state) }
             @if !group.assignor.is_empty() { dt { "Assignor" } dd { (group.assignor) } }
-            dt { "Coordinator" } dd { "broker " (id) ", " (host) ":" (port) }
+            dt { "Coordinator" } dd { "broker " (brokers::link(*id)) ", " (host) ":" (port) }
         }
     }
 }
@@ -96,41 +125,9 @@ fn members(members: &[Member]) -> Markup {
     table(&columns, members.iter().map(row))
 }
 
-/// The age in milliseconds of each partition's next record, if it can be read within `READ_TIME`.
-async fn waiting(visit: &Visit, group: &Group) -> BTreeMap<TopicPartition, i64> {
-    let is_behind = |(partition, (offset, _)): &(&TopicPartition, &(i64, i32))| {
-        group.ends.get(*partition).is_some_and(|end| end > offset)
-    };
-    let behind = group.committed.iter().filter(is_behind).take(READ_MAX);
-    let starts: BTreeMap<TopicPartition, i64> = behind
-        .map(|(partition, (offset, _))| (partition.clone(), *offset))
-        .collect();
-    let mut found = BTreeMap::new();
-    if starts.is_empty() {
-        return found;
-    }
-    let until = Instant::now() + READ_TIME;
-    let Ok(mut reader) = Reader::new(&visit.session, &starts, None) else {
-        return found;
-    };
-    while found.len() < starts.len()
-        && let Ok(Some(record)) = reader.next(until).await
-    {
-        let waited = now_millis().saturating_sub(record.timestamp).max(0);
-        found
-            .entry((record.topic, record.partition))
-            .or_insert(waited);
-    }
-    found
-}
-
-fn progress(group: &Group, waiting: &BTreeMap<TopicPartition, i64>) -> Markup {
+fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
     let assigned = group.members.iter().flat_map(|member| &member.assigned);
-    let all: BTreeSet<&TopicPartition> = assigned.chain(group.committed.keys()).collect();
-    let behind = |partition: &TopicPartition| {
-        let (offset, _) = group.committed.get(partition)?;
-        Some((group.ends.get(partition)? - offset).max(0))
-    };
+    let all: BTreeSet<&TopicPartition> = assigned.chain(offsets.keys()).collect();
     let reader = |partition: &TopicPartition| {
         let mut members = group.members.iter();
         members.find(|member| member.assigned.contains(partition))
@@ -138,22 +135,21 @@ fn progress(group: &Group, waiting: &BTreeMap<TopicPartition, i64>) -> Markup {
     let number = |number: Option<i64>| html! { (number.map_or("–".into(), count)) };
     let row = |partition: &TopicPartition| {
         let (topic, index) = partition;
+        let offset = offsets.get(partition).copied();
+        let lag = offset
+            .map(|offset| lags.of(partition, offset))
+            .unwrap_or_default();
         vec![
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (index) },
-            number(group.committed.get(partition).map(|(offset, _)| *offset)),
-            number(group.ends.get(partition).copied()),
-            number(behind(partition)),
-            html! { @if let Some(waited) = waiting.get(partition) { (span(*waited)) } @else { "–" } },
+            number(offset),
+            number(lags.ends.get(partition).copied()),
+            html! { (lag) },
+            lag.time(),
             html! { @if let Some(member) = reader(partition) { (member.client_id) } @else { "–" } },
         ]
     };
-    let records: i64 = all.iter().filter_map(|partition| behind(partition)).sum();
-    let is_partial = group
-        .committed
-        .keys()
-        .any(|partition| behind(partition).is_none());
-    let longest = waiting.values().max();
+    let total = lags.total(offsets);
     let columns = [
         left("Topic"),
         right("Partition"),
@@ -165,8 +161,12 @@ fn progress(group: &Group, waiting: &BTreeMap<TopicPartition, i64>) -> Markup {
     ];
     html! {
         p {
-            "Lag: " @if is_partial { "at least " } (many(records as usize, "record"))
-            @if let Some(longest) = longest { " (" (span(*longest)) ")" }
+            "Lag: "
+            @if total.known == 0 { "unknown" } @else {
+                @if total.known < offsets.len() { "at least " }
+                (many(total.records as usize, "record"))
+            }
+            @if total.age_ms.is_some() { " (" (total.time()) ")" }
             "."
         }
         (table(&columns, all.into_iter().map(row)))

@@ -1,15 +1,14 @@
 //! Lists the consumer groups with their lag.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 use milena_client::Client;
-use milena_client::consumer::TopicPartition;
 use milena_client::groups::{self, Listed};
 use milena_protocol::Str;
 use milena_web::path;
 
-use crate::ask::{self, Time};
+use crate::lag::{Lags, Offsets};
 use crate::parts::{ROWS_MAX, count, field, left, many, other_pages, right, search, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -20,11 +19,8 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-pub struct Progress {
-    topics: usize,
-    /// In records. `None` if the end offset of a partition is unknown.
-    pub lag: Option<i64>,
-}
+/// The offsets of this many groups are requested at once.
+const GROUPS_PER_REQUEST: usize = 1000;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let wanted = visit.field("find").to_lowercase();
@@ -34,66 +30,42 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&wanted));
     let found = all.len();
     let shown: Vec<Listed> = all.into_iter().skip(from).take(ROWS_MAX).collect();
-    let progress = progress(&mut visit.client, &shown).await;
+    let offsets = committed(&mut visit.client, &shown).await;
+    let lags = Lags::fetch(&mut visit.client, offsets.values(), i64::MAX).await;
     let fields = field("Name", "find", visit.field("find"), "contains");
     Shown::page(
         "Groups",
         html! {
-            (search(PAGE.path, "Search", fields))
-            p { (many(found, "group")) "." }
-            (rows(&shown, &progress))
+            div.toolbar { (search(PAGE.path, "Search", fields)) span.soft { (many(found, "group")) } }
+            (rows(&shown, &offsets, &lags))
             (other_pages(&visit.query, PAGE.path, from, found))
             (visit.tools.line("kafka-consumer-groups", "--list --state", &[]))
         },
     )
 }
 
-/// Omits the groups that the user may not describe.
-pub async fn progress(client: &mut Client, shown: &[Listed]) -> BTreeMap<String, Progress> {
-    if shown.is_empty() {
-        return BTreeMap::new();
+/// The committed offsets by group id. Groups whose offsets cannot be read are omitted.
+pub async fn committed(client: &mut Client, all: &[Listed]) -> BTreeMap<String, Offsets> {
+    let mut offsets = BTreeMap::new();
+    for chunk in all.chunks(GROUPS_PER_REQUEST) {
+        let ids = chunk.iter().map(|group| Str::copy(&group.id)).collect();
+        offsets.extend(groups::committed_of(client, ids).await.unwrap_or_default());
     }
-    let ids = shown.iter().map(|group| Str::copy(&group.id)).collect();
-    let committed = groups::committed_of(client, ids).await.unwrap_or_default();
-    let mut read: Vec<TopicPartition> = committed
-        .values()
-        .flat_map(|own| own.keys().cloned())
-        .collect();
-    read.sort();
-    read.dedup();
-    let mut topics: Vec<Str> = read.iter().map(|(topic, _)| topic.clone()).collect();
-    topics.dedup();
-    let ends = match client.metadata("describeTopics", Some(&topics)).await {
-        Ok(_) => ask::offsets(client, &read, Time::End)
-            .await
-            .unwrap_or_default(),
-        Err(_) => BTreeMap::new(),
-    };
-    let of = |(id, own): (String, BTreeMap<TopicPartition, i64>)| {
-        let lags = own
-            .iter()
-            .map(|(partition, offset)| Some((ends.get(partition)? - offset).max(0)));
-        let mut topics: Vec<&Str> = own.keys().map(|(topic, _)| topic).collect();
-        topics.dedup();
-        let progress = Progress {
-            topics: topics.len(),
-            lag: lags.sum(),
-        };
-        (id, progress)
-    };
-    committed.into_iter().map(of).collect()
+    offsets
 }
 
-fn rows(shown: &[Listed], progress: &BTreeMap<String, Progress>) -> Markup {
+fn rows(shown: &[Listed], offsets: &BTreeMap<String, Offsets>, lags: &Lags) -> Markup {
     let row = |group: &Listed| {
-        let own = progress.get(&group.id);
-        let number = |number: Option<i64>| html! { (number.map_or("–".into(), count)) };
+        let own = offsets.get(&group.id);
+        let lag = own.map(|own| lags.total(own)).unwrap_or_default();
+        let topics = own.map(|own| own.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>());
         vec![
             html! { a href=(path(&["groups", &group.id])) { (group.id) } },
             html! { (group.group_type) },
             html! { (group.state) },
-            number(own.map(|own| own.topics as i64)),
-            number(own.and_then(|own| own.lag)),
+            html! { (topics.map_or("–".into(), |topics| count(topics.len() as i64))) },
+            html! { (lag) },
+            lag.time(),
         ]
     };
     let columns = [
@@ -102,6 +74,7 @@ fn rows(shown: &[Listed], progress: &BTreeMap<String, Progress>) -> Markup {
         left("State"),
         right("Topics"),
         right("Lag"),
+        left("Time lag"),
     ];
     table(&columns, shown.iter().map(row))
 }

@@ -54,7 +54,7 @@ async fn log_in(
     browser: IpAddr,
 ) -> Result<std::sync::Arc<Session>, Trouble> {
     let field = |name| shown.get(name).unwrap_or_default();
-    let (user, config) = match site.connector.has_users() {
+    let (login, config) = match site.connector.has_users() {
         true => {
             let user = field("user").trim();
             let config = site
@@ -65,14 +65,14 @@ async fn log_in(
                 Error::Login { .. } => Trouble::new(403, "Invalid user name or password."),
                 other => other.into(),
             })?;
-            (Some(user.to_owned()), config)
+            (Some((user, field("password"))), config)
         }
         false if site.sessions.opens(field("token").trim()) => (None, site.connector.anonymous()?),
         false => {
             return Err(Trouble::new(403, "Invalid token."));
         }
     };
-    Session::new(user, config, true)
+    Session::new(login, config, true)
         .map_err(|error| Trouble::new(500, format!("cannot generate random bytes: {error}")))
 }
 

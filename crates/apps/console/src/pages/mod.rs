@@ -2,6 +2,8 @@
 
 mod acls;
 mod balance;
+mod broker;
+mod brokers;
 mod dashboard;
 mod group;
 mod group_offsets;
@@ -17,6 +19,7 @@ mod schemas;
 mod topic;
 mod topic_configuration;
 mod topic_deletion;
+mod topic_groups;
 mod topics;
 mod users;
 
@@ -25,6 +28,8 @@ use crate::visit::Page;
 /// All pages. Those with a name appear in the navigation bar, in this order.
 pub const PAGES: &[&Page] = &[
     &dashboard::PAGE,
+    &brokers::PAGE,
+    &broker::PAGE,
     &topics::PAGE,
     &new_topic::PAGE,
     &topic::PAGE,
@@ -35,6 +40,8 @@ pub const PAGES: &[&Page] = &[
     &topic_deletion::PAGE,
     &schemas::LIST,
     &schemas::SUBJECT,
+    &schemas::register::NEW_SUBJECT,
+    &schemas::register::NEW_VERSION,
     &groups::PAGE,
     &group::PAGE,
     &group_offsets::PAGE,

@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 use milena_client::now_millis;
-use milena_client::share::{Backlog, BacklogRecords, backlog};
+use milena_client::share::{Backlog, BacklogRecords};
 use milena_web::path;
 
+use crate::lag::backlog;
 use crate::parts::{count, left, right, span, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};

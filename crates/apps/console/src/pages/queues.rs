@@ -2,9 +2,10 @@
 
 use maud::{Markup, html};
 use milena_client::groups::{self, Listed};
-use milena_client::share::{Backlog, backlog};
+use milena_client::share::Backlog;
 use milena_web::path;
 
+use crate::lag::backlog;
 use crate::parts::{ROWS_MAX, count, field, left, many, other_pages, right, search, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -46,8 +47,10 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     Shown::page(
         "Queues",
         html! {
-            (search(PAGE.path, "Search", field("Name", "find", visit.field("find"), "contains")))
-            p { (many(found, "share group")) ". Each record is delivered to one member of a share group." }
+            div.toolbar {
+                (search(PAGE.path, "Search", field("Name", "find", visit.field("find"), "contains")))
+                span.soft { (many(found, "share group")) ". Each record is delivered to one member of a share group." }
+            }
             (table(&columns, rows))
             (other_pages(&visit.query, PAGE.path, from, found))
             (visit.tools.line("kafka-share-groups", "--list --state", &[]))

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::reassignments::{self, Reassignment, Reassignments};
-use milena_client::Client;
-use milena_protocol::DescribeLogDirsRequest;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;
 
@@ -36,12 +34,13 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     }
     let moves = reassignments::list(&mut visit.client, None).await?;
     visit.client.metadata("listNodes", Some(&[])).await?;
-    let before = progress(&mut visit.client, &moves).await;
+    let directories = ask::directories(&mut visit.client, None).await;
+    let before = progress(&directories, &moves);
     let after = if before.is_empty() {
         Progress::new()
     } else {
         sleep(MEASURED).await;
-        progress(&mut visit.client, &moves).await
+        progress(&ask::directories(&mut visit.client, None).await, &moves)
     };
     let line = visit.tools.text("kafka-reassign-partitions", "--list", &[]);
     Shown::page(
@@ -53,24 +52,23 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
                     p { (many(after.len(), "replica")) " being copied." }
                     (copies(&before, &after))
                 }
+                @if let Some(omission) = ask::unreported(&directories) { p.soft { (omission) } }
+                @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&visit, &moves)) }
             }
-            @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&visit, &moves)) }
             div.line { code { (line) } }
         },
     )
 }
 
 /// The progress of each copy, from the replica sizes that the brokers report.
-async fn progress(client: &mut Client, moves: &Reassignments) -> Progress {
-    let brokers: Vec<i32> = client.nodes().keys().copied().collect();
-    let directories = ask::directories(client, brokers, &DescribeLogDirsRequest::default()).await;
+fn progress(directories: &Directories, moves: &Reassignments) -> Progress {
     let mut whole: BTreeMap<Partition, i64> = BTreeMap::new();
-    for (_, partition, reported) in replicas(&directories) {
+    for (_, partition, reported) in replicas(directories) {
         let size = whole.entry(partition).or_default();
         *size = reported.partition_size.max(*size);
     }
     let mut progress = Progress::new();
-    for (broker, partition, reported) in replicas(&directories) {
+    for (broker, partition, reported) in replicas(directories) {
         let comes = moves
             .get(&(partition.0.to_string(), partition.1))
             .is_some_and(|own| own.adding.contains(&broker));

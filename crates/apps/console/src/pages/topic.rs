@@ -1,4 +1,4 @@
-//! One topic: its throughput, its partitions with replicas, offsets and sizes, and a form that adds partitions.
+//! One topic: its throughput, its groups, its partitions with their offsets and sizes, and a form that adds partitions.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use maud::{Markup, html};
 use milena_base::ErrorCode;
 use milena_client::{Client, Error, Target};
 use milena_protocol::create_partitions_request::CreatePartitionsTopic;
-use milena_protocol::describe_log_dirs_request::DescribableLogDirTopic;
 use milena_protocol::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use milena_protocol::{CreatePartitionsRequest, DescribeLogDirsRequest, Str};
+use milena_protocol::{CreatePartitionsRequest, Str};
 use milena_web::path;
 
 use super::topics::shown_rate;
+use super::{brokers, topic_groups};
 use crate::ask::{self, Partition, Size, Time};
 use crate::load::{Load, STEP_SECONDS};
-use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table};
+use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
 use crate::trouble::Trouble;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, Shown, Visit, new_client};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}",
@@ -41,6 +41,7 @@ pub fn tabs(topic: &str, here: &str) -> Markup {
 /// Details of the partitions beyond their metadata.
 #[derive(Default)]
 struct Details {
+    bytes: Option<i64>,
     sizes: BTreeMap<i32, Size>,
     begins: BTreeMap<Partition, i64>,
     ends: BTreeMap<Partition, i64>,
@@ -56,7 +57,14 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
-    let details = look_up(&mut visit.client, &topic).await;
+    // Finding the groups is too expensive to repeat with each refresh of the chart.
+    let groups = async {
+        match visit.query.get("refresh") {
+            None => topic_groups::section(&mut new_client(&visit.session), &name).await,
+            Some(_) => html! {},
+        }
+    };
+    let (details, groups) = tokio::join!(look_up(&mut visit.client, &topic), groups);
     // Former leaders hold a part of the history, so all brokers are queried.
     let brokers: Vec<i32> = visit.client.nodes().keys().copied().collect();
     let load = Load::fetch(&mut visit.client, &brokers, Some(&name)).await;
@@ -74,10 +82,12 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         name.clone(),
         html! {
             (tabs(&name, ""))
-            div id="now" data-fresh=(STEP_SECONDS) {
+            div id="now" data-fresh=(STEP_SECONDS) data-from="?refresh=1" {
+                (summary(&topic, &details))
                 (parts::throughput(&load))
                 @for omission in load.omissions() { p.soft { (omission) } }
             }
+            (groups)
             h2 { "Partitions" }
             (partitions(&topic, &details))
             h2 { "Add partitions" }
@@ -89,20 +99,18 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 
 async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details {
     let name = topic.name.clone().unwrap_or_default();
-    let partitions: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
-    let request = DescribeLogDirsRequest {
-        topics: Some(vec![DescribableLogDirTopic {
-            topic: name.clone(),
-            partitions: partitions.clone(),
-        }]),
+    let directories = ask::directories(client, Some(topic)).await;
+    let sizes = ask::sizes(&directories);
+    let mut details = Details {
+        bytes: ask::topic_bytes(topic, &sizes),
+        sizes: sizes
+            .iter()
+            .map(|((_, index), size)| (*index, *size))
+            .collect(),
+        ..Details::default()
     };
-    let brokers: Vec<i32> = client.nodes().keys().copied().collect();
-    let directories = ask::directories(client, brokers, &request).await;
-    let mut details = Details::default();
-    for ((_, index), size) in ask::sizes(&directories) {
-        details.sizes.insert(index, size);
-    }
-    let all: Vec<Partition> = partitions.into_iter().map(|p| (name.clone(), p)).collect();
+    let indexes = topic.partitions.iter().map(|it| it.partition_index);
+    let all: Vec<Partition> = indexes.map(|index| (name.clone(), index)).collect();
     // Values that the user may not read are left blank.
     details.begins = ask::offsets(client, &all, Time::Beginning)
         .await
@@ -112,6 +120,26 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
         .unwrap_or_default();
     details.rates = ask::rates(client, all).await;
     details
+}
+
+fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
+    let partitions = &topic.partitions;
+    let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
+    let is_complete =
+        details.begins.len() == partitions.len() && details.ends.len() == partitions.len();
+    let offsets = details.ends.values().sum::<i64>() - details.begins.values().sum::<i64>();
+    let rate = details.rates.values().copied().reduce(|a, b| a + b);
+    tiles(&[
+        ("Partitions", html! { (count(partitions.len() as i64)) }),
+        ("Replication factor", html! { (replicas.unwrap_or(0)) }),
+        ("Size", html! { (details.bytes.map_or("–".into(), bytes)) }),
+        // Markers and compacted records have offsets too.
+        (
+            "Records (at most)",
+            html! { @if is_complete { (count(offsets)) } @else { "–" } },
+        ),
+        ("Records/s", html! { (shown_rate(rate)) }),
+    ])
 }
 
 fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
@@ -124,7 +152,7 @@ fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
         let size = details.sizes.get(&own.1);
         let mut cells = vec![
             html! { (partition.partition_index) },
-            html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (partition.leader_id) } },
+            html! { @if partition.leader_id < 0 { span.bad { "none" } } @else { (brokers::link(partition.leader_id)) } },
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
             html! { (size.map_or("–".into(), |size| bytes(size.local))) },
             number(details.begins.get(&own)),

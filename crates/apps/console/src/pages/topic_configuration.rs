@@ -27,6 +27,8 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 /// `ConfigSource.DYNAMIC_TOPIC_CONFIG`.
 const OWN: i8 = 1;
+/// `ConfigSource.DEFAULT_CONFIG`.
+pub const DEFAULT: i8 = 5;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let topic = visit.names[0].clone();
@@ -73,8 +75,8 @@ async fn describe(
     Ok(configs)
 }
 
-fn source(config: &DescribeConfigsResourceResult) -> &'static str {
-    match config.config_source {
+pub fn source(config_source: i8) -> &'static str {
+    match config_source {
         OWN => "this topic",
         2 => "dynamic broker config",
         3 => "dynamic cluster config",
@@ -83,7 +85,7 @@ fn source(config: &DescribeConfigsResourceResult) -> &'static str {
     }
 }
 
-fn value(config: &DescribeConfigsResourceResult) -> &str {
+pub fn value(config: &DescribeConfigsResourceResult) -> &str {
     match &config.value {
         _ if config.is_sensitive => "hidden",
         Some(value) => value,
@@ -98,7 +100,7 @@ fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
         vec![
             html! { a href={ (page) "?" (key) } { (config.name) } },
             html! { code { (value(config)) } },
-            html! { @if config.config_source == OWN { b { (source(config)) } } @else { (source(config)) } },
+            html! { @if config.config_source == OWN { b { (source(OWN)) } } @else { (source(config.config_source)) } },
             html! { span.soft { (config.documentation.as_deref().unwrap_or_default()) } },
         ]
     };

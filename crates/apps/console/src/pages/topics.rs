@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use milena_protocol::Str;
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_protocol::{DescribeLogDirsRequest, Str};
 use milena_web::path;
 
 use crate::ask::{self, Partition, Size};
@@ -31,8 +31,8 @@ struct Topic {
     name: Str,
     partitions: usize,
     replicas: usize,
-    /// The size of one replica of each partition.
-    bytes: i64,
+    /// The size of one replica of each partition, if the brokers reported all of them.
+    bytes: Option<i64>,
     /// `None` if no leader reports remote segments.
     remote_bytes: Option<i64>,
     leaderless: usize,
@@ -47,9 +47,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     );
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let all = visit.client.metadata("listTopics", None).await?.topics;
-    let brokers: Vec<i32> = visit.client.nodes().keys().copied().collect();
-    let request = DescribeLogDirsRequest::default();
-    let directories = ask::directories(&mut visit.client, brokers, &request).await;
+    let directories = ask::directories(&mut visit.client, None).await;
     let sizes = ask::sizes(&directories);
     let is_wanted = |topic: &&MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -79,9 +77,13 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     Shown::page(
         "Topics",
         html! {
-            (search(PAGE.path, "Search", fields))
-            p { (many(found, "topic")) ". " a href="/new-topic" { "Create a topic" } }
+            div.toolbar {
+                (search(PAGE.path, "Search", fields))
+                span.soft { (many(found, "topic")) }
+                a.button href="/new-topic" { "Create a topic" }
+            }
             (topics_table(&shown, &rates))
+            @if let Some(omission) = ask::unreported(&directories) { p.soft { (omission) } }
             (other_pages(&visit.query, PAGE.path, from, found))
         },
     )
@@ -103,10 +105,7 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
             .map(|p| p.replica_nodes.len())
             .max()
             .unwrap_or_default(),
-        bytes: partitions
-            .iter()
-            .map(|p| size(p.partition_index).local)
-            .sum(),
+        bytes: ask::topic_bytes(topic, sizes),
         remote_bytes: partitions
             .iter()
             .filter_map(|p| size(p.partition_index).remote)
@@ -133,12 +132,12 @@ fn topics_table(topics: &[Topic], rates: &BTreeMap<Partition, f64>) -> Markup {
             html! { a href=(path(&["topics", &topic.name])) { (topic.name) } },
             html! { (count(topic.partitions as i64)) },
             html! { (topic.replicas) },
-            html! { (bytes(topic.bytes)) },
+            html! { (topic.bytes.map_or("–".into(), bytes)) },
             html! { (shown_rate(rate)) },
             html! {
                 @if topic.leaderless > 0 { span.bad { (many(topic.leaderless, "partition")) " without a leader" } }
-                @else if topic.behind > 0 { (many(topic.behind, "partition")) " with replicas not in sync" }
-                @else { "in sync" }
+                @else if topic.behind > 0 { span.warn { (many(topic.behind, "partition")) " with replicas not in sync" } }
+                @else { span.good { "in sync" } }
             },
         ];
         if is_tiered {

@@ -36,6 +36,11 @@ pub fn search(path: &str, button: &str, fields: Markup) -> Markup {
     html! { form role="search" action=(path) { (fields) button { (button) } } }
 }
 
+/// Another button of a form. If it is pressed, the field `name` is set.
+pub fn second_button(name: &str, label: &str) -> Markup {
+    html! { button.second name=(name) value="yes" { (label) } }
+}
+
 /// A hidden field.
 pub fn hidden(name: &str, value: &str) -> Markup {
     html! { input type="hidden" name=(name) value=(value); }

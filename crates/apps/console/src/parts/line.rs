@@ -110,7 +110,7 @@ fn fields(part: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Quotes a value for a shell. An empty value becomes an upper-case placeholder.
-fn quoted(value: &str, name: &str) -> String {
+pub fn quoted(value: &str, name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_./:=,@%+-".contains(c);
     match value {
         "" => name.trim_end_matches('*').to_uppercase(),

@@ -7,15 +7,18 @@ mod frame;
 mod line;
 mod table;
 mod tabs;
+mod tiles;
 mod timeline;
 
 pub use amounts::{bytes, count, many, span, time, utc};
 pub use chart::last_hour;
 pub use form::{
-    Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search, switch,
+    Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search,
+    second_button, switch,
 };
 pub use frame::{Frame, trouble};
-pub use line::Tools;
+pub use line::{Tools, quoted};
 pub use table::{ROWS_MAX, left, other_pages, right, table};
 pub use tabs::tabs;
-pub use timeline::{Series, byte_rate, throughput, timeline};
+pub use tiles::tiles;
+pub use timeline::{Series, byte_rate, latency, produce_latency, throughput, timeline};

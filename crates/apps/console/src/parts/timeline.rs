@@ -93,6 +93,24 @@ pub fn throughput(load: &Load) -> Markup {
     timeline("Throughput", &all, byte_rate)
 }
 
+pub fn latency(micros: i64) -> String {
+    if micros < 0 {
+        "–".into()
+    } else {
+        format!("{:.1} ms", micros as f64 / 1000.0)
+    }
+}
+
+/// The highest 99th percentile among the brokers.
+pub fn produce_latency(load: &Load, name: &str) -> Markup {
+    let series = Series {
+        name,
+        points: load.series(|sample| sample.produce_p99_micros, i64::max),
+        step_seconds: STEP_SECONDS,
+    };
+    timeline("Produce latency (p99)", &[series], latency)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

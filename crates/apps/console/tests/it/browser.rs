@@ -25,6 +25,28 @@ impl Answer {
         let own = lines.find(|(own, _)| own.eq_ignore_ascii_case(name));
         own.map_or(String::new(), |(_, value)| value.to_owned())
     }
+
+    /// The text of each cell of each table row, including the headings.
+    pub fn rows(&self) -> Vec<Vec<String>> {
+        let text = self.text.replace("</th>", "</td>");
+        let cells = |row: &str| row.split_terminator("</td>").map(without_tags).collect();
+        let rows = text.split("<tr").skip(1);
+        rows.filter_map(|row| Some(cells(row.split_once('>')?.1.split_once("</tr>")?.0)))
+            .collect()
+    }
+
+    /// The row whose first cell has this text.
+    pub fn row(&self, name: &str) -> Vec<String> {
+        let row = self.rows().into_iter().find(|row| row[0] == name);
+        row.unwrap_or_else(|| panic!("there is no row {name}: {}", self.text))
+    }
+}
+
+fn without_tags(markup: &str) -> String {
+    let texts = markup
+        .split('<')
+        .filter_map(|part| Some(part.split_once('>')?.1));
+    texts.collect::<String>().trim().to_owned()
 }
 
 /// The target of the link with this text.

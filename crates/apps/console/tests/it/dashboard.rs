@@ -6,15 +6,12 @@ use milena_base::{ErrorCode, Prng};
 use milena_client::{Client, ClientConfig, Target};
 use milena_protocol::DescribeClusterRequest;
 
-use crate::browser::Browser;
-use crate::with_users;
+use crate::{admin_and_alice, with_users};
 
 #[test]
 fn the_load_is_charted_for_users_that_may_describe_it() {
     let node = with_users();
-    let (admin, alice) = (Browser::new(&node.console()), Browser::new(&node.console()));
-    admin.fill("/login", &[("user", "node"), ("password", "node-pw")]);
-    alice.fill("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
+    let (admin, alice) = admin_and_alice(&node);
     admin.send("/new-topic", &[("topic", "orders")]);
     let has_traffic = |page: &str| page.contains("B/s") && !page.contains("peak 0 B/s");
     // The first sample is taken 15 seconds after the start.

@@ -3,8 +3,10 @@
 mod access;
 mod browser;
 mod dashboard;
+mod figures;
 mod live;
 mod node;
+mod schemas;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +50,28 @@ fn with_users_and(more: &[(&str, &str)]) -> Node {
         ("super.users", "User:node;User:ANONYMOUS"),
     ];
     Node::start(&[&keys[..], more].concat())
+}
+
+/// Browsers that are logged in at a node from [`with_users`].
+fn admin_and_alice(node: &Node) -> (Browser, Browser) {
+    let (admin, alice) = (Browser::new(&node.console()), Browser::new(&node.console()));
+    admin.fill("/login", &[("user", "node"), ("password", "node-pw")]);
+    alice.fill("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
+    (admin, alice)
+}
+
+fn allow_alice(admin: &Browser, operation: &str, topic: &str) {
+    let acl = [
+        ("principal", "User:alice"),
+        ("permission", "allow"),
+        ("operation", operation),
+        ("kind", "TOPIC"),
+        ("name", topic),
+        ("pattern", "literal"),
+        ("host", "*"),
+    ];
+    let added = admin.send("/rights", &acl);
+    assert!(added.text.contains("The ACL was added."), "{}", added.text);
 }
 
 #[test]

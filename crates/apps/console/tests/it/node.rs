@@ -1,5 +1,6 @@
 //! A node in this process, with its console.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
@@ -8,7 +9,7 @@ use milena_auth::LocalBroker;
 use milena_base::{Prng, Timestamp, Uuid};
 use milena_broker::Loggers;
 use milena_config::{NodeConfig, Properties};
-use milena_console::{Console, Own};
+use milena_console::{Console, Own, SchemaSource};
 use milena_disk::{Disk, OsDisk};
 use milena_node::Ready;
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
@@ -32,7 +33,7 @@ pub struct Node {
     console: Option<Console>,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Node {
@@ -70,7 +71,7 @@ impl Node {
             console: None,
             stop: Some(stop),
             thread: Some(thread),
-            _dir: dir,
+            dir,
         };
         let listener = node
             .properties
@@ -95,6 +96,17 @@ impl Node {
     /// The address for clients.
     pub fn address(&self) -> String {
         self.own[0].local.to_string()
+    }
+
+    pub fn log_dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Replaces the console with one that has a schema registry.
+    pub fn restart_console(&mut self, schemas: SchemaSource) {
+        let (config, broker) = (config(&self.properties), self.broker.clone());
+        self.console =
+            Console::start(&config, &self.own, broker, Some(schemas)).map(Result::unwrap);
     }
 
     /// Starts another console.

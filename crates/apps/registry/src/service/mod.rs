@@ -6,6 +6,7 @@
 
 mod access;
 mod http;
+mod local;
 mod reading;
 mod settings;
 mod snapshot;
@@ -15,14 +16,13 @@ mod writing;
 
 use std::sync::Arc;
 
-use milena_client::ClientConfig;
 use milena_http_client::Options as HttpOptions;
 use milena_web::{Address, Options, Server};
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::rest::{Request, Response};
-use access::{Access, Logins};
+use access::Logins;
 pub use access::{LoggingIn, Users};
+pub use local::{Local, LocalUser};
 pub use settings::{ClusterUsers, Settings};
 use snapshot::Writer;
 use store::Store;
@@ -107,28 +107,8 @@ impl Registry {
         })
     }
 
-    /// Returns a handle for reads within this process.
+    /// Returns a handle for requests within this process.
     pub fn local(&self) -> Local {
         Local(self.service.clone())
-    }
-}
-
-/// Reads a registry without HTTP.
-#[derive(Clone)]
-pub struct Local(Arc<Service>);
-
-impl Local {
-    /// Handles a GET request for a path and query, with the permissions of the user that `user` connects as.
-    pub async fn get(&self, user: ClientConfig, target: &str) -> Response {
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let request = Request {
-            method: "GET",
-            path,
-            query,
-            body: &[],
-        };
-        let access = Access::new(self.0.logins.has_acls().then_some(user));
-        let read = reading::within_limit(self.0.read(&request, &access)).await;
-        read.unwrap_or_else(|error| Response::error(&error))
     }
 }

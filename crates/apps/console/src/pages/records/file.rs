@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::filter::{From, RecordFilter};
 use super::search::Search;
+use super::transactions::Outcome;
 use crate::ask;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -49,7 +50,8 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             .await
             .map_err(|why| io::Error::other(why.why))?
         {
-            pieces.send(line(&record)).await?;
+            let outcome = search.outcome(&record).await;
+            pieces.send(line(&record, outcome)).await?;
         }
         Ok(())
     });
@@ -83,7 +85,7 @@ fn named(response: Response, file: &str) -> Response {
     )
 }
 
-fn line(record: &ConsumerRecord) -> String {
+fn line(record: &ConsumerRecord, outcome: Option<Outcome>) -> String {
     let bytes = |bytes: Option<&[u8]>| match bytes.map(std::str::from_utf8) {
         None => Value::Null,
         Some(Ok(text)) => text.into(),
@@ -91,7 +93,7 @@ fn line(record: &ConsumerRecord) -> String {
     };
     let headers = record.headers.iter();
     let headers = headers.map(|header| json!([header.name(), bytes(header.value.as_deref())]));
-    let fields = json!({
+    let mut fields = json!({
         "partition": record.partition,
         "offset": record.offset,
         "timestamp": record.timestamp,
@@ -99,5 +101,8 @@ fn line(record: &ConsumerRecord) -> String {
         "value": bytes(record.value.as_deref()),
         "headers": headers.collect::<Vec<_>>(),
     });
+    if let Some(outcome) = outcome {
+        fields["transaction"] = outcome.name().into();
+    }
     format!("{fields}\n")
 }

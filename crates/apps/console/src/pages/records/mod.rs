@@ -7,6 +7,8 @@ pub mod produce;
 pub mod reader;
 pub mod render;
 mod search;
+mod transactions;
+mod unescape;
 
 use std::io;
 
@@ -16,7 +18,8 @@ use milena_web::{Pairs, Pieces, path};
 
 use super::topic::tabs;
 use crate::ask;
-use crate::parts::{Tools, bytes, choice, count, field, many, search as search_form, trouble};
+use crate::parts::{bytes, choice, count, field, many, search as search_form, trouble};
+use crate::schemas;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
 use filter::{FROM, RecordFilter};
@@ -30,9 +33,11 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table><thead><tr><th scope=\"col\" class=\"number\">Partition</th>\
-                     <th scope=\"col\" class=\"number\">Offset</th><th scope=\"col\">Time</th><th scope=\"col\">Key</th>\
-                     <th scope=\"col\">Value</th></tr></thead><tbody>";
+const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"records\"><thead><tr>\
+                     <th scope=\"col\" class=\"number\">Partition</th><th scope=\"col\" class=\"number\">Offset</th>\
+                     <th scope=\"col\">Time</th><th scope=\"col\">Key</th><th scope=\"col\">Value</th></tr></thead><tbody>";
+/// The offsets of more partitions make a link too long.
+const LINK_BYTES_MAX: usize = 4000;
 const TABLE_END: &str = "</tbody></table></div>";
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
@@ -40,14 +45,24 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let topic = ask::topic(&mut visit.client, &name).await?;
     let filter = RecordFilter::of(&visit)?;
     let form = Form::of(visit.field("as"));
-    let head = html! {
-        (tabs(&name, HERE))
-        (fields(&visit, &name, &topic))
-        (line(&visit.tools, &name, &filter))
+    let decodes = matches!(form, Form::Any | Form::Json);
+    let registry = if decodes {
+        schemas::url(&visit.session)
+    } else {
+        ""
     };
+    let (fields, line) = (
+        fields(&visit, &name, &topic),
+        line(&visit, &name, &filter, registry),
+    );
     let (query, title) = (visit.query.clone(), name.clone());
     let search = Search::begin(visit.client, visit.session, &topic, filter).await?;
-    let search = search.decoding(matches!(form, Form::Any | Form::Json));
+    let search = search.decoding(decodes);
+    let head = html! {
+        (tabs(&name, HERE))
+        div.filters { (fields) }
+        div.toolbar.slim { (line) (download(&search, &name, &query)) }
+    };
     let grow = move |pieces: Pieces| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
         Box::pin(async move {
             pieces.send(head.into_string()).await?;
@@ -68,9 +83,8 @@ async fn found(
     let ended = loop {
         match search.next().await {
             Ok(Ok(record)) => {
-                pieces
-                    .send(render::row(topic, &record, form).into_string())
-                    .await?
+                let row = render::row(topic, &record, search.outcome(&record).await, form);
+                pieces.send(row.into_string()).await?
             }
             Ok(Err(end)) => break Ok(end),
             Err(why) => break Err(why),
@@ -107,38 +121,58 @@ fn fields(visit: &Visit, name: &str, topic: &MetadataResponseTopic) -> Markup {
     search_form(&page, "Show", fields)
 }
 
-fn line(tools: &Tools, topic: &str, filter: &RecordFilter) -> Markup {
+fn line(visit: &Visit, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
     let (partition, offset) = filter.single_start();
     let beginning = if filter.is_from_the_beginning() {
         "yes"
     } else {
         ""
     };
-    let rest = "--topic {topic}[ --partition {partition}][ --offset {offset}][?beginning  --from-beginning] --formatter-property print.key=true";
+    let rest = "--topic {topic}[ --partition {partition}][ --offset {offset}][?beginning  --from-beginning]\
+                [ --schema-registry {registry} --logical-types] --formatter-property print.key=true";
     let values = [
         ("topic", topic),
         ("partition", &partition),
         ("offset", &offset),
         ("beginning", beginning),
+        ("registry", registry),
     ];
-    tools.line("kafka-console-consumer", rest, &values)
+    visit.tools.line("kafka-console-consumer", rest, &values)
+}
+
+/// The query with another start position.
+fn starting_at(query: &Pairs, (from, at): (&str, String)) -> Pairs {
+    let mut query = query.clone();
+    query
+        .0
+        .retain(|(name, _)| !["from", "at", "done"].contains(&name.as_str()));
+    query
+        .0
+        .extend([("from".into(), from.into()), ("at".into(), at)]);
+    query
+}
+
+/// The link names the start offsets, so that records that arrive later do not displace those on the page.
+fn download(search: &Search, topic: &str, query: &Pairs) -> Markup {
+    let Some(start) = search.further() else {
+        return html! { span.badge.good { "live" } };
+    };
+    let pinned = starting_at(query, start).encode();
+    let query = if pinned.len() <= LINK_BYTES_MAX {
+        pinned
+    } else {
+        query.encode()
+    };
+    let file = path(&["topics", topic, "records.jsonl"]);
+    html! { a.button href={ (file) "?" (query) } download title="These records as JSON lines" { "Download" } }
 }
 
 /// The progress of the search, and a link that continues it.
 fn summary(search: &Search, end: End, topic: &str, query: &Pairs) -> Markup {
     let scanned = &search.scanned;
-    let further = search.further().map(|(from, at)| {
-        let mut query = query.clone();
-        query
-            .0
-            .retain(|(name, _)| !["from", "at", "done"].contains(&name.as_str()));
-        query
-            .0
-            .extend([("from".into(), from.into()), ("at".into(), at)]);
-        format!("{}?{}", path(&["topics", topic, HERE]), query.encode())
-    });
-    let mut same = query.clone();
-    same.0.retain(|(name, _)| name != "done");
+    let page = path(&["topics", topic, HERE]);
+    let further = search.further();
+    let further = further.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
     html! {
         p role="status" {
             (many(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "
@@ -147,8 +181,7 @@ fn summary(search: &Search, end: End, topic: &str, query: &Pairs) -> Markup {
                 End::Enough => "There may be more records.",
                 End::Limit => "The search reached its limit.",
             }
-            @if let (Some(further), End::Enough | End::Limit) = (further, end) { " " a href=(further) { "Continue" } }
+            @if let (Some(further), End::Enough | End::Limit) = (further, end) { " " a.button href=(further) { "Continue" } }
         }
-        @if scanned.found > 0 { p { a href={ (path(&["topics", topic, "records.jsonl"])) "?" (same.encode()) } download { "Download" } } }
     }
 }

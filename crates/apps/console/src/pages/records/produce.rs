@@ -11,7 +11,7 @@ use milena_web::path;
 
 use super::super::topic::tabs;
 use crate::ask;
-use crate::parts::{Button, field, form, hidden, long_field, switch};
+use crate::parts::{Button, field, form, hidden, long_field, switch, trouble};
 use crate::schemas;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit, new_client};
@@ -23,55 +23,76 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-/// The console producer reads `headers|key:value`.
-const LINE: &str = "--topic {topic}[?headers  --reader-property parse.headers=true --reader-property headers.delimiter='|']\
-                    [?key  --reader-property parse.key=true --reader-property key.separator=:]\
-                    [?null  --reader-property null.marker=NULL] <<< [?headers {headers}'|'][?key {key}:][?null NULL][!null {value}]";
+/// The console producer reads `headers|key|value`. A colon would split a key that is JSON.
+const LINE: &str = "--topic {topic}[?value-subject  --schema-registry {registry} --logical-types]\
+                    [ --reader-property value.subject={value-subject}]\
+                    [ --reader-property value.message={value-message}][ --reader-property key.subject={key-subject}]\
+                    [?headers  --reader-property parse.headers=true --reader-property headers.delimiter='|']\
+                    [?key  --reader-property parse.key=true --reader-property key.separator='|']\
+                    [?null  --reader-property null.marker=NULL] <<< [?headers {headers}'|'][?key {key}'|'][?null NULL][!null {value}]";
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
     ask::topic(&mut visit.client, &name).await?;
-    if visit.form.is_some() {
-        return produce(&visit, &name).await;
+    if visit.form.is_none() {
+        return Shown::page(name.clone(), page(&visit, &name, html! {}).await);
     }
-    let fields = html! {
-        (hidden("topic", &name))
-        (field("Key", "key", "", "none"))
-        (field("Headers", "headers", "", "source:console,try:1"))
-        (long_field("Value", "value", "", ""))
-        (schema_fields(&visit, &name).await)
-        (switch("Null value (a tombstone, which deletes the key in a compacted topic)", "null", false))
-    };
-    let line = visit
-        .tools
-        .line("kafka-console-producer", LINE, &[("topic", &name)]);
-    Shown::page(
-        name.clone(),
-        html! {
-            (tabs(&name, HERE))
-            (form(&visit, &path(&["topics", &name, HERE]), Button::Does("Send"), fields, line))
-        },
-    )
+    match produce(&visit, &name).await {
+        Err(error) => {
+            let body = page(&visit, &name, trouble(&error)).await;
+            Ok(Shown::Rejected(error.status, name, body))
+        }
+        done => done,
+    }
 }
 
-/// The subjects whose latest schemas encode the key and the value. The topic's own subjects are filled in.
-async fn schema_fields(visit: &Visit, topic: &str) -> Markup {
-    let Some(registry) = schemas::resolver(&visit.session) else {
-        return html! {};
+async fn page(visit: &Visit, topic: &str, message: Markup) -> Markup {
+    let registry = schemas::url(&visit.session);
+    let (key_subject, value_subject) = (
+        subject(visit, topic, "key").await,
+        subject(visit, topic, "value").await,
+    );
+    let value = visit.text_area("value");
+    let fields = html! {
+        (hidden("topic", topic))
+        (field("Key", "key", visit.field("key"), "none"))
+        (field("Headers", "headers", visit.field("headers"), "source:console,try:1"))
+        (long_field("Value", "value", &value, ""))
+        @if !registry.is_empty() {
+            (hidden("registry", registry))
+            (field("Subject of the key's schema", "key-subject", &key_subject, "none: the key is text"))
+            (field("Subject of the value's schema", "value-subject", &value_subject, "none: the value is text"))
+            (field("Protobuf message of the value", "value-message", visit.field("value-message"), "the first one"))
+        }
+        (switch("Null value (a tombstone)", "null", !visit.field("null").is_empty()))
     };
-    let existing = async |part: &str| {
-        let subject = format!("{topic}-{part}");
-        let found = registry
-            .get(format!("/subjects/{subject}/versions?limit=1"))
-            .await;
-        found.map(|_| subject).unwrap_or_default()
-    };
-    let (key, value) = (existing("key").await, existing("value").await);
+    let mut values = vec![
+        ("topic", topic),
+        ("registry", registry),
+        ("key-subject", &key_subject),
+        ("value-subject", &value_subject),
+        ("value", &value),
+    ];
+    values
+        .extend(["key", "headers", "null", "value-message"].map(|name| (name, visit.field(name))));
+    let line = visit.tools.line("kafka-console-producer", LINE, &values);
     html! {
-        (field("Subject of the key's schema", "key-subject", &key, "none: the key is text"))
-        (field("Subject of the value's schema", "value-subject", &value, "none: the value is text"))
-        (field("Protobuf message of the value", "value-message", "", "the first one"))
+        (tabs(topic, HERE))
+        (message)
+        (form(visit, &path(&["topics", topic, HERE]), Button::Does("Send"), fields, line))
     }
+}
+
+/// The subject whose latest schema encodes the key or the value. A new form has the topic's own subject, if it exists.
+async fn subject(visit: &Visit, topic: &str, part: &str) -> String {
+    let (None, Some(registry)) = (&visit.form, schemas::resolver(&visit.session)) else {
+        return visit.field(&format!("{part}-subject")).to_owned();
+    };
+    let subject = format!("{topic}-{part}");
+    let found = registry
+        .get(format!("/subjects/{subject}/versions?limit=1"))
+        .await;
+    found.map(|_| subject).unwrap_or_default()
 }
 
 async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
@@ -83,12 +104,7 @@ async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
         let encoded = schemas::encode(&visit.session, field("subject"), field("message"), text);
         encoded.await.map(Some)
     };
-    let form = visit.form.as_ref();
-    // Leading and trailing spaces are part of a value. Browsers send line breaks as CRLF.
-    let value = form
-        .and_then(|form| form.get("value"))
-        .unwrap_or_default()
-        .replace("\r\n", "\n");
+    let value = visit.text_area("value");
     let record = Record {
         topic: Str::copy(topic),
         key: encode(

@@ -6,7 +6,9 @@ use maud::{Markup, html};
 use milena_client::consumer::ConsumerRecord;
 use milena_web::{Pairs, path};
 
-use crate::parts::{bytes, time};
+use super::transactions::Outcome;
+use super::unescape::unescaped;
+use crate::parts::{bytes, many, time};
 
 pub const FORMS: [(&str, &str); 4] = [
     ("", "auto"),
@@ -17,6 +19,9 @@ pub const FORMS: [(&str, &str); 4] = [
 /// Longer values are truncated, and can be downloaded in full.
 const TEXT_MAX: usize = 8 * 1024;
 const HEX_MAX: usize = 1024;
+/// More than this does not fit on a line.
+const PREVIEW_BYTES_MAX: usize = 400;
+const PREVIEW_HEX_MAX: usize = 48;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
@@ -38,27 +43,67 @@ impl Form {
     }
 }
 
-/// A row of the table of records.
-pub fn row(topic: &str, record: &ConsumerRecord, form: Form) -> Markup {
+/// A row of the table of records. It has one line, which expands to the whole record.
+pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form: Form) -> Markup {
+    let (key, value) = (record.key.as_deref(), record.value.as_deref());
     html! {
-        tr {
+        tr.aborted[outcome == Some(Outcome::Aborted)] {
             td.number { (record.partition) }
             td.number { (record.offset) }
             td { (time(record.timestamp)) }
-            td { (part(topic, record, "key", record.key.as_deref(), form)) }
-            td {
-                (part(topic, record, "value", record.value.as_deref(), form))
-                @if !record.headers.is_empty() {
-                    dl {
-                        @for header in &record.headers {
-                            dt { (header.name()) }
-                            dd { (header.value.as_deref().map_or("null".into(), |value| text(&value[..value.len().min(TEXT_MAX)], Form::Any))) }
-                        }
-                    }
+            td { (preview(key, form)) }
+            td { details {
+                summary {
+                    (outcome.map(badge).unwrap_or_default())
+                    @if !record.headers.is_empty() { span.badge { (many(record.headers.len(), "header")) } " " }
+                    (preview(value, form))
                 }
-            }
+                dl {
+                    @if key.is_some() { dt { "Key" } dd { (part(topic, record, "key", key, form)) } }
+                    dt { "Value" } dd { (part(topic, record, "value", value, form)) }
+                    @for header in &record.headers {
+                        dt { code { (header.name()) } }
+                        dd { (header.value.as_deref().map_or_else(null, |value| block(value, Form::Any))) }
+                    }
+                    @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
+                }
+            } }
         }
     }
+}
+
+fn badge(outcome: Outcome) -> Markup {
+    html! {
+        @match outcome {
+            Outcome::Committed => {},
+            Outcome::Aborted => { span.badge.bad title="Read-committed consumers skip this record" { "aborted" } " " },
+            Outcome::Undecided => { span.badge.warn title="This transaction or an earlier one was open" { "undecided" } " " },
+            Outcome::Unknown => { span.badge.warn title="The transaction may have been aborted" { "unknown" } " " },
+        }
+    }
+}
+
+fn null() -> Markup {
+    html! { span.soft { "null" } }
+}
+
+/// The beginning of a key or value. The style sheet keeps it on one line.
+fn preview(content: Option<&[u8]>, form: Form) -> Markup {
+    let Some(content) = content else {
+        return null();
+    };
+    if is_hex(content, form) {
+        let start = content.iter().take(PREVIEW_HEX_MAX);
+        let bytes: Vec<String> = start.map(|byte| format!("{byte:02x}")).collect();
+        return html! { code.soft { (bytes.join(" ")) @if content.len() > PREVIEW_HEX_MAX { " …" } } };
+    }
+    let start = String::from_utf8_lossy(&content[..content.len().min(PREVIEW_BYTES_MAX)]);
+    html! { code { (readable(&start, form)) @if content.len() > PREVIEW_BYTES_MAX { " …" } } }
+}
+
+/// The lines of a hex dump must not wrap.
+fn block(content: &[u8], form: Form) -> Markup {
+    html! { pre.hex[is_hex(content, form)] { (text(content, form)) } }
 }
 
 /// A key or value, with a download link if it is truncated.
@@ -70,13 +115,16 @@ fn part(
     form: Form,
 ) -> Markup {
     let Some(content) = content else {
-        return html! { span.soft { "null" } };
+        return null();
     };
-    let shown = text(content, form);
-    let is_cut =
-        content.len() > TEXT_MAX || content.len() > HEX_MAX && shown.starts_with("00000000  ");
+    let is_cut = content.len()
+        > if is_hex(content, form) {
+            HEX_MAX
+        } else {
+            TEXT_MAX
+        };
     html! {
-        pre { (shown) }
+        (block(content, form))
         @if is_cut {
             @let query = Pairs(vec![
                 ("partition".into(), record.partition.to_string()),
@@ -90,20 +138,26 @@ fn part(
 
 /// Formats bytes for display, and truncates long content.
 fn text(content: &[u8], form: Form) -> String {
-    let cut = &content[..content.len().min(TEXT_MAX)];
-    let plain = || String::from_utf8_lossy(cut).into_owned();
-    match form {
-        Form::Hex => hex(content),
-        Form::Text => plain(),
-        Form::Json => indented(content).unwrap_or_else(plain),
-        Form::Any => {
-            if is_text(cut, content.len() > cut.len()) {
-                indented(content).unwrap_or_else(plain)
-            } else {
-                hex(content)
-            }
-        }
+    if is_hex(content, form) {
+        return hex(content);
     }
+    let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_MAX)]).into_owned();
+    let json = (form != Form::Text).then(|| indented(content)).flatten();
+    readable(&json.unwrap_or_else(plain), form)
+}
+
+/// Unescapes text that starts like JSON, which may be truncated. The format `text` shows it as it is stored.
+fn readable(text: &str, form: Form) -> String {
+    if form != Form::Text && text.trim_start().starts_with(['{', '[', '"']) {
+        unescaped(text)
+    } else {
+        text.to_owned()
+    }
+}
+
+fn is_hex(content: &[u8], form: Form) -> bool {
+    let cut = &content[..content.len().min(TEXT_MAX)];
+    form == Form::Hex || form == Form::Any && !is_text(cut, content.len() > cut.len())
 }
 
 /// Whether it is UTF-8 without control characters. Truncation may have split the last character.

@@ -13,6 +13,8 @@ use tokio::time::Instant;
 
 use super::filter::{From, RecordFilter};
 use super::reader::Reader;
+use super::transactions::{Outcome, Transactions};
+use super::unescape::unescaped;
 use crate::ask::{Partition, Time, offsets};
 use crate::schemas;
 use crate::session::Session;
@@ -55,6 +57,7 @@ pub struct Search {
     way: Direction,
     until: Instant,
     schemas: Option<Resolver>,
+    transactions: Transactions,
     pub scanned: Scanned,
 }
 
@@ -149,6 +152,7 @@ impl Search {
             way,
             until: Instant::now() + if is_live { LIVE_MAX } else { TIME_MAX },
             schemas: None,
+            transactions: Transactions::new(client),
             scanned: Scanned::default(),
         })
     }
@@ -190,7 +194,12 @@ impl Search {
         Ok(found)
     }
 
-    /// The parameters `from` and `at` that continue an unfinished search.
+    /// The outcome of a record's transaction, if it has one.
+    pub async fn outcome(&mut self, record: &ConsumerRecord) -> Option<Outcome> {
+        self.transactions.outcome(record).await
+    }
+
+    /// The parameters `from` and `at` that continue the search at its current offsets.
     pub fn further(&self) -> Option<(&'static str, String)> {
         let from = match self.filter.from {
             From::Live => return None,
@@ -339,8 +348,12 @@ impl Search {
     }
 }
 
-/// Whether the bytes contain the text, ignoring case.
+/// Whether the bytes contain the text, ignoring case and JSON's escapes for non-ASCII characters.
 fn has(bytes: &[u8], text: &str) -> bool {
+    if !text.is_ascii() {
+        let (content, text) = (String::from_utf8_lossy(bytes), text.to_lowercase());
+        return unescaped(&content).to_lowercase().contains(&text);
+    }
     let text = text.as_bytes();
     text.is_empty()
         || bytes

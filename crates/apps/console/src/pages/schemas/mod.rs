@@ -1,13 +1,18 @@
 //! The subjects of the schema registry, their versions, and the difference between two versions.
 
+mod compatibility;
+pub mod register;
+
 use maud::{Markup, html};
-use milena_registry::resolver::{Resolver, subject_path};
+use milena_registry::resolver::subject_path;
 use milena_schemas::json::Json;
 use milena_web::path;
 
 use super::records::render::indented_within;
-use crate::parts::{ROWS_MAX, choice, field, left, other_pages, search, table};
-use crate::schemas::{required, trouble};
+use crate::parts::{
+    self, ROWS_MAX, choice, field, left, many, other_pages, right, search, table, tiles,
+};
+use crate::schemas::Api;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
 
@@ -28,65 +33,123 @@ const INDENTED_BYTES_MAX: usize = 256 * 1024;
 /// If the changed parts have more pairs of lines than this, they are shown as removed and added in full.
 const PAIRS_MAX: usize = 1 << 20;
 
+const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
+const TABS: [(&str, &str); 2] = [("", "Versions"), (register::HERE, "New version")];
+
+fn tabs(subject: &str, here: &str) -> Markup {
+    parts::tabs("This subject", &["schemas", subject], &TABS, here)
+}
+
 async fn list(visit: Visit) -> Result<Shown, Trouble> {
-    let all = required(&visit.session)?
-        .get("/subjects".into())
-        .await
-        .map_err(trouble)?;
+    let api = Api::required(&visit.session)?;
+    if visit.form.is_some() {
+        return compatibility::change(&visit, &api, None, LIST.path).await;
+    }
+    let all = api.get("/subjects").await?;
     let wanted = visit.field("name").to_lowercase();
     let names = all.items().iter().filter_map(Json::as_str);
     let names: Vec<&str> = names
         .filter(|it| it.to_lowercase().contains(&wanted))
         .collect();
     let from = visit.field("from").parse().unwrap_or(0);
-    let row = |name: &&str| vec![html! { a href=(path(&["schemas", name])) { (name) } }];
+    let mut rows = Vec::new();
+    for name in names.iter().skip(from).take(ROWS_MAX) {
+        rows.push(row(&api, name).await);
+    }
+    let columns = [
+        left("Subject"),
+        left("Type"),
+        right("Latest version"),
+        right("Id"),
+        left("Compatibility"),
+    ];
     let body = html! {
-        (search(LIST.path, "Search", field("Subject contains", "name", visit.field("name"), "")))
-        @if names.is_empty() { p { "No subjects were found." } }
-        @else { (table(&[left("Subject")], names.iter().skip(from).take(ROWS_MAX).map(row))) }
+        div.toolbar {
+            (search(LIST.path, "Search", field("Subject contains", "name", visit.field("name"), "")))
+            span.soft { (many(names.len(), "subject")) }
+            a.button href=(register::NEW_SUBJECT.path) { "Register a schema" }
+        }
+        (table(&columns, rows))
         (other_pages(&visit.query, LIST.path, from, names.len()))
+        @if let Ok(level) = compatibility::level(&api, None).await {
+            h2 { "Default compatibility" }
+            p.soft { "This level applies to subjects that have none of their own." }
+            (compatibility::level_form(&visit, &api, None, &level, LIST.path))
+        }
     };
     Shown::page("Schemas", body)
 }
 
+async fn row(api: &Api, subject: &str) -> Vec<Markup> {
+    let latest = version(api, subject, "").await.ok();
+    let cell = |text: Option<String>| html! { (text.unwrap_or("–".into())) };
+    vec![
+        html! { a href=(path(&["schemas", subject])) { (subject) } },
+        cell(latest.as_ref().map(|it| format(it).to_owned())),
+        cell(latest.as_ref().map(|it| member(it, "version"))),
+        cell(latest.as_ref().map(|it| member(it, "id"))),
+        cell(compatibility::level(api, Some(subject)).await.ok()),
+    ]
+}
+
 async fn subject(visit: Visit) -> Result<Shown, Trouble> {
-    let (registry, name) = (required(&visit.session)?, &visit.names[0]);
-    let numbers = registry
-        .get(format!("{}/versions", subject_path(name)))
-        .await
-        .map_err(trouble)?;
+    let (api, name) = (Api::required(&visit.session)?, &visit.names[0]);
+    let page = path(&["schemas", name]);
+    if visit.form.is_some() {
+        return compatibility::change(&visit, &api, Some(name), &page).await;
+    }
+    let numbers = api.get(&format!("{}/versions", subject_path(name))).await?;
     let numbers: Vec<String> = numbers.items().iter().rev().map(Json::to_string).collect();
     let options: Vec<(&str, &str)> = numbers.iter().map(|it| (&**it, &**it)).collect();
-    let shown = version(&registry, name, visit.field("version")).await?;
-    let member = |key| shown.get(key).map(Json::to_string).unwrap_or_default();
+    let shown = version(&api, name, visit.field("version")).await?;
+    let level = compatibility::level(&api, Some(name)).await?;
     let text = match visit.field("against") {
         "" => html! { (lines(&shown)) },
-        other => difference(
-            &lines(&version(&registry, name, other).await?),
-            &lines(&shown),
-        ),
+        other => difference(&lines(&version(&api, name, other).await?), &lines(&shown)),
     };
     let fields = html! {
-        (choice("Version", "version", &options, &member("version")))
+        (choice("Version", "version", &options, &member(&shown, "version")))
         (choice("Compare with", "against", &[&[("", "none")], &options[..]].concat(), visit.field("against")))
     };
     let body = html! {
-        (search(&path(&["schemas", name]), "Show", fields))
-        p { "Version " (member("version")) " is the " (shown.text("schemaType").unwrap_or("AVRO")) " schema with id " (member("id")) "." }
-        pre { (text) }
+        (tabs(name, ""))
+        (tiles(&[
+            ("Type", html! { (format(&shown)) }),
+            ("Version", html! { (member(&shown, "version")) }),
+            ("Id", html! { (member(&shown, "id")) }),
+            ("Compatibility", html! { (level) }),
+        ]))
+        (search(&page, "Show", fields))
+        pre.schema { (text) }
+        h2 { "Compatibility" }
+        (compatibility::level_form(&visit, &api, Some(name), &level, &page))
     };
     Shown::page(name, body)
 }
 
-async fn version(registry: &Resolver, subject: &str, number: &str) -> Result<Json, Trouble> {
+/// The latest version if `number` is empty.
+async fn version(api: &Api, subject: &str, number: &str) -> Result<Json, Trouble> {
     let number = if number.is_empty() {
         Ok(-1)
     } else {
         number.parse::<i32>()
     };
     let number = number.map_err(|_| Trouble::wrong("The version must be a number."))?;
-    let target = format!("{}/versions/{number}", subject_path(subject));
-    registry.get(target).await.map_err(trouble)
+    api.get(&format!("{}/versions/{number}", subject_path(subject)))
+        .await
+}
+
+fn member(object: &Json, key: &str) -> String {
+    object.get(key).map(Json::to_string).unwrap_or_default()
+}
+
+fn format(version: &Json) -> &str {
+    version.text("schemaType").unwrap_or("AVRO")
+}
+
+fn schema_text(version: &Json) -> String {
+    let schema = version.text("schema").unwrap_or_default();
+    indented_within(schema.as_bytes(), INDENTED_BYTES_MAX).unwrap_or_else(|| schema.into())
 }
 
 /// The references and the text of a version.
@@ -99,8 +162,7 @@ fn lines(version: &Json) -> String {
     for reference in references {
         text += &format!("// Reference: {reference}\n");
     }
-    let schema = version.text("schema").unwrap_or_default();
-    text + &indented_within(schema.as_bytes(), INDENTED_BYTES_MAX).unwrap_or_else(|| schema.into())
+    text + &schema_text(version)
 }
 
 fn difference(old: &str, new: &str) -> Markup {

@@ -1,0 +1,239 @@
+//! The lag of groups, for all pages. Transaction markers, aborted records and deleted records occupy offsets, but a
+//! group is not behind because of them, so the next record after each committed offset is read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use maud::{Markup, Render, html};
+use milena_client::consumer::Fetched;
+use milena_client::share::{self, Backlog, BacklogRecords};
+use milena_client::{Client, Error, now_millis};
+use milena_protocol::Str;
+use milena_protocol::fetch_response::PartitionData;
+use tokio::time::timeout;
+
+use crate::ask::{self, Partition, Time};
+use crate::parts::{count, many, span};
+use crate::peek;
+
+/// The limits for reading next records. The remaining offsets get no time lag.
+const SEARCHES_MAX: usize = 2000;
+const SEARCH_BYTES_MAX: usize = 16 << 20;
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Pages that need no time lag check only a lag of up to this many offsets, because their reads count as throughput.
+pub const SMALL_LAG_MAX: i64 = 100;
+
+/// The committed offsets of a group.
+pub type Offsets = BTreeMap<Partition, i64>;
+type Position = (Partition, i64);
+
+/// The lag in one partition, or the sum over several.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lag {
+    pub records: i64,
+    /// The age of the oldest unread record, if it could be read.
+    pub age_ms: Option<i64>,
+    /// The numbers of partitions: with a lag, with an unknown end offset, and with an offset beyond the end.
+    pub known: usize,
+    pub unknown: usize,
+    pub beyond_end: usize,
+}
+
+impl Lag {
+    fn plus(self, other: Lag) -> Lag {
+        Lag {
+            records: self.records.saturating_add(other.records),
+            age_ms: self.age_ms.max(other.age_ms),
+            known: self.known + other.known,
+            unknown: self.unknown + other.unknown,
+            beyond_end: self.beyond_end + other.beyond_end,
+        }
+    }
+
+    pub fn time(&self) -> Markup {
+        html! { (self.age_ms.map_or("–".into(), span)) }
+    }
+
+    /// A sentence about the offsets that are beyond the end, if there are any.
+    pub fn warning(&self, group: &str) -> Option<String> {
+        let partitions = many(self.beyond_end, "partition");
+        (self.beyond_end > 0).then(|| {
+            format!("Group {group} has an offset beyond the end of {partitions}, so it can skip records.")
+        })
+    }
+}
+
+impl Render for Lag {
+    fn render(&self) -> Markup {
+        html! {
+            @if self.known > 0 { @if self.unknown > 0 { "at least " } (count(self.records)) }
+            @else if self.beyond_end == 0 { "–" }
+            @if self.beyond_end > 0 { " " span.badge.bad { "offset beyond the end" } }
+        }
+    }
+}
+
+/// The end offsets of partitions, and what follows the offsets of some groups.
+#[derive(Debug, Default)]
+pub struct Lags {
+    pub ends: BTreeMap<Partition, i64>,
+    /// The timestamp of the next record, or `None` if there is no record up to the end.
+    next: BTreeMap<Position, Option<i64>>,
+}
+
+/// The search for the record after one position.
+struct Search {
+    offset: i64,
+    /// False once it has reached an open transaction, which a read-committed fetch does not pass.
+    is_read_committed: bool,
+}
+
+impl Lags {
+    /// Reads the next record of the offsets that are at most `distance_max` behind. This needs READ on the topic;
+    /// without it, the lag is the difference of the offsets.
+    pub async fn fetch<'a>(
+        client: &mut Client,
+        groups: impl IntoIterator<Item = &'a Offsets>,
+        distance_max: i64,
+    ) -> Lags {
+        let positions = groups.into_iter().flatten();
+        let positions: BTreeSet<Position> =
+            positions.map(|(p, offset)| (p.clone(), *offset)).collect();
+        let mut partitions: Vec<Partition> = positions.iter().map(|it| it.0.clone()).collect();
+        partitions.dedup();
+        let mut topics: Vec<Str> = partitions.iter().map(|it| it.0.clone()).collect();
+        topics.dedup();
+        let mut lags = Lags::default();
+        if topics.is_empty()
+            || client
+                .metadata("describeTopics", Some(&topics))
+                .await
+                .is_err()
+        {
+            return lags;
+        }
+        lags.ends = ask::offsets(client, &partitions, Time::End)
+            .await
+            .unwrap_or_default();
+        let distance =
+            |(partition, offset): &Position| lags.ends.get(partition).map_or(0, |end| end - offset);
+        let mut behind: Vec<Position> = positions.into_iter().collect();
+        behind.retain(|position| (1..=distance_max).contains(&distance(position)));
+        behind.sort_by_key(distance);
+        behind.truncate(SEARCHES_MAX);
+        // The results so far remain after a timeout.
+        let _ = timeout(SEARCH_TIMEOUT, lags.search(client, behind)).await;
+        lags
+    }
+
+    async fn search(&mut self, client: &mut Client, positions: Vec<Position>) {
+        let partitions: Vec<Partition> = positions.iter().map(|it| it.0.clone()).collect();
+        let begins = ask::offsets(client, &partitions, Time::Beginning)
+            .await
+            .unwrap_or_default();
+        let start = |position: Position| {
+            let search = Search {
+                offset: position
+                    .1
+                    .max(begins.get(&position.0).copied().unwrap_or(0)),
+                is_read_committed: true,
+            };
+            (position, search)
+        };
+        let mut searches: BTreeMap<Position, Search> = positions.into_iter().map(start).collect();
+        let (mut bytes, mut has_progressed) = (0, true);
+        while bytes < SEARCH_BYTES_MAX && std::mem::take(&mut has_progressed) {
+            for is_read_committed in [true, false] {
+                // A request names a partition only once.
+                let due = searches
+                    .iter()
+                    .filter(|it| it.1.is_read_committed == is_read_committed);
+                let chosen: Offsets = due.map(|(position, _)| position.clone()).collect();
+                let offset =
+                    |(p, at): (&Partition, &i64)| (p.clone(), searches[&(p.clone(), *at)].offset);
+                let starts = chosen.iter().map(offset).collect();
+                let mut fetched = peek::fetch(client, &starts, is_read_committed).await;
+                for position in chosen {
+                    let data = fetched.remove(&position.0).filter(|it| it.error_code == 0);
+                    let (Some(mut search), Some(data)) = (searches.remove(&position), data) else {
+                        has_progressed = true;
+                        continue;
+                    };
+                    bytes += peek::batches(&data).len();
+                    let before = (search.offset, search.is_read_committed);
+                    let next = search.advance(&position.0, &data, self.ends[&position.0]);
+                    has_progressed |=
+                        next.is_some() || before != (search.offset, search.is_read_committed);
+                    match next {
+                        Some(next) => drop(self.next.insert(position, next)),
+                        None => drop(searches.insert(position, search)),
+                    }
+                }
+            }
+        }
+    }
+
+    pub fn of(&self, partition: &Partition, offset: i64) -> Lag {
+        let mut lag = Lag::default();
+        match self.ends.get(partition) {
+            None => lag.unknown = 1,
+            Some(end) if *end < offset => lag.beyond_end = 1,
+            Some(end) => {
+                let next = self.next.get(&(partition.clone(), offset)).copied();
+                lag.known = 1;
+                lag.records = if next == Some(None) { 0 } else { end - offset };
+                let timestamp = next.flatten().filter(|timestamp| *timestamp >= 0);
+                lag.age_ms = timestamp.map(|timestamp| (now_millis() - timestamp).max(0));
+            }
+        }
+        lag
+    }
+
+    pub fn total(&self, offsets: &Offsets) -> Lag {
+        let lags = offsets
+            .iter()
+            .map(|(partition, offset)| self.of(partition, *offset));
+        lags.fold(Lag::default(), Lag::plus)
+    }
+}
+
+/// The backlog of a share group. Ready offsets are not counted if none of them has a record.
+pub async fn backlog(
+    client: &mut Client,
+    group: &str,
+) -> Result<BTreeMap<Partition, Option<Backlog>>, Error> {
+    let mut backlogs = share::backlog(client, group).await?;
+    let first_ready = |(partition, backlog): (&Partition, &Option<Backlog>)| {
+        Some((partition.clone(), backlog.as_ref()?.ready.first_offset?))
+    };
+    let offsets: Offsets = backlogs.iter().filter_map(first_ready).collect();
+    let lags = Lags::fetch(client, [&offsets], SMALL_LAG_MAX).await;
+    for position in offsets {
+        if let (Some(None), Some(Some(backlog))) =
+            (lags.next.get(&position), backlogs.get_mut(&position.0))
+        {
+            backlog.ready = BacklogRecords::default();
+        }
+    }
+    Ok(backlogs)
+}
+
+impl Search {
+    /// Returns the result once there is one: the timestamp of the next record, or `None` if the search reached `end`.
+    fn advance(
+        &mut self,
+        partition: &Partition,
+        data: &PartitionData,
+        end: i64,
+    ) -> Option<Option<i64>> {
+        let (batches, aborted) = (peek::batches(data), data.aborted_transactions.as_deref());
+        let mut fetched = Fetched::new(partition.clone(), batches, self.offset, aborted, false);
+        if let Some(record) = fetched.next_record().ok()? {
+            return Some((record.offset < end).then_some(record.timestamp));
+        }
+        self.offset = fetched.next_offset;
+        self.is_read_committed &= self.offset < data.last_stable_offset;
+        (self.offset >= end).then_some(None)
+    }
+}

@@ -1,0 +1,178 @@
+//! One broker: its load, its log directories, its configuration with the source of each value, and its partitions.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use milena_admin::Snapshot;
+use milena_admin::snapshot::{Broker, LogDir, Partition};
+use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
+use milena_web::path;
+
+use super::brokers::{self, TIMEOUT, broker_state, disk};
+use super::topic_configuration::{DEFAULT, source, value};
+use crate::load::Load;
+use crate::parts::{
+    ROWS_MAX, bytes, count, left, many, other_pages, produce_latency, right, table, throughput,
+    tiles,
+};
+use crate::trouble::Trouble;
+use crate::visit::{Page, Shown, Visit};
+
+pub const PAGE: Page = Page {
+    path: "/brokers/{}",
+    name: None,
+    show: |visit| Box::pin(show(visit)),
+};
+
+/// A topic, a partition's index, and its replicas.
+type Hosted<'a> = (&'a str, i32, &'a Partition);
+
+async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+    let name = visit.names[0].clone();
+    let snapshot = Snapshot::take(&mut visit.client, TIMEOUT).await?;
+    let broker = name.parse().ok().and_then(|id| snapshot.brokers.get(&id));
+    let broker =
+        broker.ok_or_else(|| Trouble::not_there(format!("Broker {name} is not registered.")))?;
+    let load = Load::fetch(&mut visit.client, &[broker.id], None).await;
+    let hosted = snapshot
+        .partitions()
+        .filter(|it| it.2.replicas.contains(&broker.id));
+    let hosted: Vec<Hosted<'_>> = hosted.collect();
+    let from: usize = visit.field("from").parse().unwrap_or(0);
+    let describe = "--describe --all --entity-type brokers --entity-name {broker}";
+    let body = html! {
+        nav.tabs aria-label="This broker" {
+            a href="#directories" { "Log directories" }
+            a href="#configuration" { "Configuration" }
+            a href="#partitions" { "Partitions" }
+        }
+        (summary(broker, &hosted))
+        div.charts.grid { (throughput(&load)) (produce_latency(&load, "Produce p99")) }
+        @for omission in load.omissions() { p.soft { (omission) } }
+        h2 id="directories" { "Log directories" }
+        @match &broker.log_dirs {
+            Ok(dirs) => (directories(dirs)),
+            Err(error) => p.soft { "The log directories are unknown: " (error) },
+        }
+        h2 id="configuration" { "Configuration" }
+        @match &broker.configs {
+            Ok(configs) => (configuration(configs.0.values())),
+            Err(error) => p.soft { "The configuration is unknown: " (error) },
+        }
+        (visit.tools.line("kafka-configs", describe, &[("broker", &name)]))
+        h2 id="partitions" { "Partitions" }
+        (partitions(broker, hosted.iter().skip(from).take(ROWS_MAX)))
+        (other_pages(&visit.query, &format!("{}#partitions", path(&["brokers", &name])), from, hosted.len()))
+    };
+    Shown::page(format!("Broker {name}"), body)
+}
+
+fn stored_bytes(dir: &LogDir) -> i64 {
+    dir.replicas
+        .iter()
+        .map(|replica| replica.bytes as i64)
+        .sum()
+}
+
+fn summary(broker: &Broker, hosted: &[Hosted<'_>]) -> Markup {
+    let leaders = hosted.iter().filter(|it| it.2.leader == Some(broker.id));
+    let stored = broker
+        .log_dirs
+        .as_ref()
+        .map(|dirs| dirs.iter().map(stored_bytes).sum());
+    html! {
+        p.soft { (broker.address) @if let Some(rack) = &broker.rack { ", rack " (rack) } }
+        (tiles(&[
+            ("State", broker_state(broker)),
+            ("Leaders", html! { (count(leaders.count() as i64)) }),
+            ("Replicas", html! { (count(hosted.len() as i64)) }),
+            ("Stored", html! { (stored.map_or("–".into(), bytes)) }),
+        ]))
+    }
+}
+
+fn directories(dirs: &[LogDir]) -> Markup {
+    let row = |dir: &LogDir| {
+        let if_online = |text: String| html! { @if dir.error.is_none() { (text) } @else { "–" } };
+        vec![
+            html! { code { (dir.path) } },
+            if_online(count(dir.replicas.len() as i64)),
+            if_online(bytes(stored_bytes(dir))),
+            html! { (dir.total_bytes.map_or("–".into(), |total| bytes(total as i64))) },
+            disk(dir),
+        ]
+    };
+    let columns = [
+        left("Directory"),
+        right("Replicas"),
+        right("Stored"),
+        right("Volume size"),
+        left("Disk"),
+    ];
+    table(&columns, dirs.iter().map(row))
+}
+
+fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
+    let (defaults, set): (Vec<_>, Vec<_>) = configs.partition(|it| it.config_source == DEFAULT);
+    let row = |config: &&Config| {
+        // The first synonym is the one in effect.
+        let overridden = config.synonyms.iter().skip(1);
+        let overridden = overridden.filter_map(|it| Some((it, it.value.as_ref()?)));
+        vec![
+            html! { (config.name) },
+            html! { code { (value(config)) } },
+            html! { (source(config.config_source)) },
+            html! { @for (synonym, value) in overridden { div.soft {
+                code { @if synonym.name != config.name { (synonym.name) "=" } (value) } " (" (source(synonym.source)) ")"
+            } } },
+        ]
+    };
+    let columns = [
+        left("Key"),
+        left("Value"),
+        left("Source"),
+        left("Overrides"),
+    ];
+    html! {
+        (table(&columns, set.iter().map(row)))
+        details {
+            summary { (many(defaults.len(), "key")) " with default values" }
+            (table(&columns, defaults.iter().map(row)))
+        }
+    }
+}
+
+fn partitions<'a>(broker: &Broker, hosted: impl Iterator<Item = &'a Hosted<'a>>) -> Markup {
+    let mut stored = BTreeMap::new();
+    for dir in broker.log_dirs.iter().flatten() {
+        for replica in dir.replicas.iter().filter(|replica| !replica.is_future) {
+            let (topic, index) = &replica.partition;
+            stored.insert((topic.as_str(), *index), (&dir.path, replica.bytes as i64));
+        }
+    }
+    let row = |&(topic, index, partition): &Hosted<'_>| {
+        let stored = stored.get(&(topic, index));
+        vec![
+            html! { a href=(path(&["topics", topic])) { (topic) } },
+            html! { (index) },
+            html! {
+                @if partition.offline_replicas.contains(&broker.id) { span.bad { "offline" } }
+                @else if partition.leader == Some(broker.id) { "leader" }
+                @else if partition.isr.contains(&broker.id) { "follower" }
+                @else { span.bad { "not in sync" } }
+            },
+            html! { @for id in &partition.replicas { (brokers::link(*id)) " " } },
+            html! { (stored.map_or("–".into(), |(_, size)| bytes(*size))) },
+            html! { @if let Some((dir, _)) = stored { code { (dir) } } @else { "–" } },
+        ]
+    };
+    let columns = [
+        left("Topic"),
+        right("Partition"),
+        left("Role"),
+        left("Replicas"),
+        right("Size"),
+        left("Directory"),
+    ];
+    table(&columns, hosted.map(row))
+}

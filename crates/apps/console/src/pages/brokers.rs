@@ -1,0 +1,94 @@
+//! Lists the brokers with their state, load and disks. The dashboard shows the same table.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use maud::{Markup, html};
+use milena_admin::Snapshot;
+use milena_admin::snapshot::{Broker, LogDir};
+
+use crate::load::{Load, STEP_SECONDS};
+use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
+use crate::trouble::Trouble;
+use crate::visit::{Page, Shown, Visit};
+
+pub const PAGE: Page = Page {
+    path: "/brokers",
+    name: Some("Brokers"),
+    show: |visit| Box::pin(show(visit)),
+};
+
+/// The timeout of a snapshot.
+pub const TIMEOUT: Duration = Duration::from_secs(4);
+
+async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+    let snapshot = Snapshot::take(&mut visit.client, TIMEOUT).await?;
+    let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
+    let load = Load::fetch(&mut visit.client, &live, None).await;
+    let body = html! { div id="now" data-fresh=(STEP_SECONDS) { (brokers(&snapshot, &load)) } };
+    Shown::page("Brokers", body)
+}
+
+pub fn link(id: i32) -> Markup {
+    html! { a href={ (PAGE.path) "/" (id) } { (id) } }
+}
+
+pub fn brokers(snapshot: &Snapshot, load: &Load) -> Markup {
+    let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
+    for (_, _, partition) in snapshot.partitions() {
+        *leaders.entry(partition.leader.unwrap_or(-1)).or_default() += 1;
+        for id in &partition.replicas {
+            *replicas.entry(*id).or_default() += 1;
+        }
+    }
+    let row = |broker: &Broker| {
+        let (id, sample) = (broker.id, load.latest(broker.id));
+        let text = |value: Option<String>| html! { (value.unwrap_or("–".into())) };
+        vec![
+            link(id),
+            html! { (broker.address) @if let Some(rack) = &broker.rack { " " span.soft { (rack) } } },
+            broker_state(broker),
+            html! { (count(leaders.get(&id).copied().unwrap_or(0))) },
+            html! { (count(replicas.get(&id).copied().unwrap_or(0))) },
+            text(sample.map(|sample| byte_rate(sample.bytes_in_per_sec))),
+            text(sample.map(|sample| byte_rate(sample.bytes_out_per_sec))),
+            text(sample.map(|sample| latency(sample.produce_p99_micros))),
+            html! { @if let Ok(dirs) = &broker.log_dirs { @for dir in dirs { (disk(dir)) } } @else { "–" } },
+        ]
+    };
+    let columns = [
+        left("Broker"),
+        left("Address"),
+        left("State"),
+        right("Leaders"),
+        right("Replicas"),
+        right("Bytes in"),
+        right("Bytes out"),
+        right("Produce p99"),
+        left("Disks"),
+    ];
+    table(&columns, snapshot.brokers.values().map(row))
+}
+
+pub fn broker_state(broker: &Broker) -> Markup {
+    html! {
+        @if broker.is_fenced { span.bad { "fenced" } }
+        @else if broker.reached.is_err() { span.bad { "unreachable" } }
+        @else if broker.is_cordoned() { "cordoned" }
+        @else { span.good { "online" } }
+    }
+}
+
+pub fn disk(dir: &LogDir) -> Markup {
+    html! {
+        div.disk title=(dir.path) {
+            @if dir.error.is_some() { span.bad { "offline" } " " (dir.path) }
+            @else if let Some((total, free)) = dir.total_bytes.zip(dir.usable_bytes) {
+                meter min="0" max=(total) high=(total / 100 * 85) optimum="0" value=(total.saturating_sub(free)) { }
+                " " (bytes(free as i64)) " free"
+            }
+            @else { (dir.path) }
+            @if dir.is_cordoned { " " span.soft { "cordoned" } }
+        }
+    }
+}

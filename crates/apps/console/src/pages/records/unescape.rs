@@ -1,0 +1,58 @@
+//! Replaces the `\uXXXX` escapes that many JSON libraries write for all non-ASCII characters.
+
+/// ASCII and characters that are invisible or reorder text stay escaped, so the result is equivalent JSON.
+pub fn unescaped(json: &str) -> String {
+    let (mut text, mut rest) = (String::with_capacity(json.len()), json);
+    while let Some(at) = rest.find('\\') {
+        text += &rest[..at];
+        rest = &rest[at..];
+        let length = match escaped_character(rest).filter(|(it, _)| is_visible(*it)) {
+            Some((character, length)) => {
+                text.push(character);
+                length
+            }
+            None => {
+                let length = if rest.starts_with("\\\\") { 2 } else { 1 };
+                text += &rest[..length];
+                length
+            }
+        };
+        rest = &rest[length..];
+    }
+    text + rest
+}
+
+/// The character at the start of the text, and the length of its one or two escapes.
+fn escaped_character(text: &str) -> Option<(char, usize)> {
+    const LENGTH: usize = 6;
+    let unit = |index: usize| {
+        let digits = text
+            .get(index * LENGTH..(index + 1) * LENGTH)?
+            .strip_prefix("\\u")?;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let character = char::decode_utf16([unit(0)?].into_iter().chain(unit(1)))
+        .next()?
+        .ok()?;
+    Some((character, character.len_utf16() * LENGTH))
+}
+
+fn is_visible(character: char) -> bool {
+    let is_format = matches!(character, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
+    !(character.is_ascii() || character.is_control() || is_format)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_visible_non_ascii_characters_are_unescaped() {
+        assert_eq!(
+            unescaped(r#""Z\u00fcrich \u6771\u4EAC \ud83d\ude00""#),
+            "\"Zürich 東京 😀\""
+        );
+        let kept = r#""\\u00fc \u0022 \u0007 \u202e \ud83d \n \é \u00f" \"#;
+        assert_eq!(unescaped(kept), kept);
+    }
+}

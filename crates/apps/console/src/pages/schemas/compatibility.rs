@@ -1,0 +1,69 @@
+//! Shows and changes the compatibility level of a subject or of the whole registry.
+
+use maud::Markup;
+use milena_registry::resolver::subject_path;
+use milena_schemas::json::Json;
+
+use super::JSON_HEADER;
+use crate::parts::{Button, choice, form};
+use crate::schemas::Api;
+use crate::trouble::Trouble;
+use crate::visit::{Shown, Visit};
+
+const LEVELS: [&str; 7] = [
+    "BACKWARD",
+    "BACKWARD_TRANSITIVE",
+    "FORWARD",
+    "FORWARD_TRANSITIVE",
+    "FULL",
+    "FULL_TRANSITIVE",
+    "NONE",
+];
+const LEVEL_KEY: &str = "compatibilityLevel";
+
+/// Without a subject, the path of the global configuration.
+fn config_path(subject: Option<&str>) -> String {
+    let path = subject.map(subject_path).unwrap_or_default();
+    format!("/config{}", path.trim_start_matches("/subjects"))
+}
+
+/// The level in effect, which a subject may inherit.
+pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, Trouble> {
+    let config = api
+        .get(&format!("{}?defaultToGlobal=true", config_path(subject)))
+        .await?;
+    Ok(config.text(LEVEL_KEY).unwrap_or_default().to_owned())
+}
+
+/// The form that the page at `path` passes to [`change`].
+pub fn level_form(
+    visit: &Visit,
+    api: &Api,
+    subject: Option<&str>,
+    level: &str,
+    path: &str,
+) -> Markup {
+    let options = LEVELS.map(|level| (level, level));
+    let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "LEVEL"}}'"#);
+    let line = api.curl(&arguments, &config_path(subject));
+    let fields = choice("Compatibility level", "level", &options, level);
+    form(visit, path, Button::Does("Set level"), fields, line)
+}
+
+pub async fn change(
+    visit: &Visit,
+    api: &Api,
+    subject: Option<&str>,
+    path: &str,
+) -> Result<Shown, Trouble> {
+    let level = visit.field("level");
+    if !LEVELS.contains(&level) {
+        return Err(Trouble::wrong(format!(
+            "{level:?} is not a compatibility level."
+        )));
+    }
+    let request = Json::object([("compatibility", level.into())]);
+    api.send("PUT", &config_path(subject), Some(request))
+        .await?;
+    visit.done(format!("The compatibility level was set to {level}."), path)
+}

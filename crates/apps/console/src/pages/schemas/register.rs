@@ -1,0 +1,175 @@
+//! Tests a schema for compatibility, and registers it as a new subject or version.
+
+use maud::{Markup, html};
+use milena_registry::resolver::subject_path;
+use milena_schemas::json::Json;
+use milena_web::path;
+
+use super::{JSON_HEADER, format, schema_text, tabs, version};
+use crate::parts::{Button, choice, field, form, long_field, second_button, trouble};
+use crate::schemas::Api;
+use crate::trouble::Trouble;
+use crate::visit::{Page, Shown, Visit};
+
+pub const HERE: &str = "new-version";
+pub const NEW_VERSION: Page = Page {
+    path: "/schemas/{}/new-version",
+    name: None,
+    show: |visit| Box::pin(show(visit)),
+};
+
+pub const NEW_SUBJECT: Page = Page {
+    path: "/new-schema",
+    name: None,
+    show: |visit| Box::pin(show(visit)),
+};
+
+const FORMATS: [(&str, &str); 3] = [
+    ("AVRO", "Avro"),
+    ("PROTOBUF", "Protobuf"),
+    ("JSON", "JSON Schema"),
+];
+const REFERENCES_HINT: &str = r#"[{"name": "common.proto", "subject": "common", "version": 1}]"#;
+
+/// The content of the form.
+#[derive(Default)]
+struct Draft {
+    subject: String,
+    format: String,
+    schema: String,
+    references: String,
+}
+
+impl Draft {
+    fn submitted(visit: &Visit) -> Draft {
+        let subject = visit
+            .names
+            .first()
+            .map_or(visit.field("subject"), String::as_str);
+        Draft {
+            subject: subject.to_owned(),
+            format: visit.field("type").to_owned(),
+            schema: visit.text_area("schema"),
+            references: visit.field("references").to_owned(),
+        }
+    }
+
+    async fn latest(api: &Api, subject: &str) -> Result<Draft, Trouble> {
+        let latest = version(api, subject, "").await?;
+        Ok(Draft {
+            subject: subject.to_owned(),
+            format: format(&latest).to_owned(),
+            schema: schema_text(&latest),
+            references: latest
+                .present("references")
+                .map(Json::to_string)
+                .unwrap_or_default(),
+        })
+    }
+
+    fn request(&self) -> Result<Json, Trouble> {
+        if self.subject.is_empty() || self.schema.trim().is_empty() {
+            return Err(Trouble::wrong("A subject and a schema are required."));
+        }
+        let references = match self.references.as_str() {
+            "" => Json::Array(Vec::new()),
+            text => Json::parse(text)
+                .ok()
+                .filter(|it| matches!(it, Json::Array(_)))
+                .ok_or_else(|| {
+                    Trouble::wrong(format!(
+                        "The references must be a JSON array such as {REFERENCES_HINT}."
+                    ))
+                })?,
+        };
+        let format = Some(self.format.as_str()).filter(|format| !format.is_empty());
+        Ok(Json::object([
+            ("schemaType", format.unwrap_or(FORMATS[0].0).into()),
+            ("schema", self.schema.as_str().into()),
+            ("references", references),
+        ]))
+    }
+}
+
+async fn show(visit: Visit) -> Result<Shown, Trouble> {
+    let api = Api::required(&visit.session)?;
+    let draft = match visit.names.first() {
+        Some(subject) if visit.form.is_none() => Draft::latest(&api, subject).await?,
+        _ => Draft::submitted(&visit),
+    };
+    let result = match (&visit.form, visit.field("test")) {
+        (None, _) => Ok(html! {}),
+        (Some(_), "") => match register(&api, &draft).await {
+            Ok(notice) => return visit.done(notice, &path(&["schemas", &draft.subject])),
+            Err(error) => Err(error),
+        },
+        (Some(_), _) => test(&api, &draft).await,
+    };
+    let title = visit.names.first().map_or("New schema", String::as_str);
+    let body = |message: Markup| {
+        html! {
+            @if let Some(subject) = visit.names.first() { (tabs(subject, HERE)) }
+            (message)
+            (editor(&visit, &api, &draft))
+        }
+    };
+    match result {
+        Ok(verdict) => Shown::page(title, body(verdict)),
+        Err(error) => Ok(Shown::Rejected(
+            error.status,
+            title.into(),
+            body(trouble(&error)),
+        )),
+    }
+}
+
+fn editor(visit: &Visit, api: &Api, draft: &Draft) -> Markup {
+    let (action, subject) = match visit.names.first() {
+        Some(subject) => (path(&["schemas", subject, HERE]), subject.as_str()),
+        None => (NEW_SUBJECT.path.to_owned(), "SUBJECT"),
+    };
+    let fields = html! {
+        @if visit.names.is_empty() { (field("Subject", "subject", &draft.subject, "orders-value")) }
+        (choice("Type", "type", &FORMATS, &draft.format))
+        div.wide { (field("References", "references", &draft.references, REFERENCES_HINT)) }
+        div.tall { (long_field("Schema", "schema", &draft.schema, "")) }
+        // The first button is the one that the Enter key presses.
+        (second_button("test", "Test compatibility"))
+    };
+    let target = format!("{}/versions", subject_path(subject));
+    let line = api.curl(&format!("{JSON_HEADER} -d @request.json"), &target);
+    form(visit, &action, Button::Does("Register"), fields, line)
+}
+
+async fn register(api: &Api, draft: &Draft) -> Result<String, Trouble> {
+    let target = format!("{}/versions", subject_path(&draft.subject));
+    let versions = async || api.get(&target).await.ok();
+    let before = versions().await;
+    let registered = api.send("POST", &target, Some(draft.request()?)).await?;
+    let id = super::member(&registered, "id");
+    Ok(if before.is_some() && before == versions().await {
+        format!("The subject already has this schema, with id {id}.")
+    } else {
+        format!("The schema was registered with id {id}.")
+    })
+}
+
+/// Checks against the versions that the subject's level requires, as a registration does.
+async fn test(api: &Api, draft: &Draft) -> Result<Markup, Trouble> {
+    let target = format!(
+        "/compatibility{}/versions?verbose=true",
+        subject_path(&draft.subject)
+    );
+    let verdict = api.send("POST", &target, Some(draft.request()?)).await?;
+    let messages = verdict.get("messages").map(Json::items).unwrap_or_default();
+    Ok(html! {
+        @if verdict.get("is_compatible") == Some(&true.into()) {
+            p.notice role="status" { "The schema is compatible. It was not registered." }
+        } @else {
+            div.trouble role="alert" {
+                b { "The schema is not compatible." }
+                ul { @for message in messages.iter().filter_map(Json::as_str) { li { (message) } } }
+            }
+        }
+    })
+}

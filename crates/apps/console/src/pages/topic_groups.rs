@@ -1,0 +1,150 @@
+//! The section of a topic's page that lists the groups that read it, with their lag in that topic.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use milena_client::groups::{self, Listed};
+use milena_client::{Client, Error};
+use milena_web::path;
+use tokio::time::timeout;
+
+use super::groups::committed;
+use crate::lag::{Lag, Lags, Offsets, backlog};
+use crate::parts::{count, left, many, right, table};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of groups whose offsets are fetched.
+const GROUPS_MAX: usize = 10_000;
+/// The number of groups that get requests of their own: share groups, and groups that have not committed yet.
+const SINGLE_GROUPS_MAX: usize = 20;
+
+struct Reader {
+    group: Listed,
+    partitions: usize,
+    lag: Lag,
+}
+
+#[derive(Default)]
+struct Readers {
+    found: Vec<Reader>,
+    /// The number of groups that may also read the topic.
+    unchecked: usize,
+}
+
+pub async fn section(client: &mut Client, topic: &str) -> Markup {
+    let readers = timeout(TIMEOUT, readers(client, topic)).await;
+    let readers =
+        readers.unwrap_or_else(|_| Err(Error::NotKnown("a broker did not respond in time".into())));
+    html! {
+        h2 { "Groups" }
+        @match readers {
+            Err(error) => p.soft { "The groups that read this topic are unknown: " (error) },
+            Ok(Readers { found, unchecked }) => {
+                @if !found.is_empty() { (rows(&found)) }
+                @else if unchecked == 0 { p.soft { "No group that you may describe reads this topic." } }
+                @if unchecked > 0 { p.soft { (many(unchecked, "group")) " could not be checked." } }
+            },
+        }
+    }
+}
+
+async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
+    let all = groups::list_all(client).await?;
+    let (shares, others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|it| it.group_type == "Share");
+    let mut offsets = committed(client, &others[..others.len().min(GROUPS_MAX)]).await;
+    let mut readers = Readers {
+        unchecked: others.len().saturating_sub(offsets.len()),
+        ..Readers::default()
+    };
+    let is_starting = |group: &&Listed| {
+        group.state != "Empty"
+            && group.protocol == "consumer"
+            && offsets.get(&group.id).is_some_and(Offsets::is_empty)
+    };
+    let single: Vec<Listed> = others
+        .iter()
+        .filter(is_starting)
+        .cloned()
+        .chain(shares)
+        .collect();
+    for own in offsets.values_mut() {
+        own.retain(|(name, _), _| *name == topic);
+    }
+    let lags = Lags::fetch(client, offsets.values(), i64::MAX).await;
+    for group in others {
+        if let Some(own) = offsets.get(&group.id).filter(|own| !own.is_empty()) {
+            let (partitions, lag) = (own.len(), lags.total(own));
+            readers.found.push(Reader {
+                group,
+                partitions,
+                lag,
+            });
+        }
+    }
+    readers.unchecked += single.len().saturating_sub(SINGLE_GROUPS_MAX);
+    for group in single.into_iter().take(SINGLE_GROUPS_MAX) {
+        match single_reader(client, group, topic).await {
+            Ok(reader) => readers
+                .found
+                .extend((reader.partitions > 0).then_some(reader)),
+            Err(_) => readers.unchecked += 1,
+        }
+    }
+    Ok(readers)
+}
+
+/// A share group, or a group whose members have partitions but no committed offsets.
+async fn single_reader(client: &mut Client, group: Listed, topic: &str) -> Result<Reader, Error> {
+    let mut lag = Lag::default();
+    let partitions = if group.group_type == "Share" {
+        let mut backlogs = backlog(client, &group.id).await?;
+        backlogs.retain(|(name, _), _| *name == topic);
+        for backlog in backlogs.values().flatten() {
+            lag.known += 1;
+            lag.records += backlog.ready.records + backlog.locked.records + backlog.delayed.records;
+        }
+        lag.unknown = backlogs.len() - lag.known;
+        backlogs.len()
+    } else {
+        let members = groups::describe(client, &group.id).await?.members;
+        let assigned = members.iter().flat_map(|member| &member.assigned);
+        assigned.filter(|(name, _)| *name == topic).count()
+    };
+    Ok(Reader {
+        group,
+        partitions,
+        lag,
+    })
+}
+
+fn rows(readers: &[Reader]) -> Markup {
+    let row = |Reader {
+                   group,
+                   partitions,
+                   lag,
+               }: &Reader| {
+        let list = if group.group_type == "Share" {
+            "queues"
+        } else {
+            "groups"
+        };
+        vec![
+            html! { a href=(path(&[list, &group.id])) { (group.id) } },
+            html! { (group.group_type) },
+            html! { (group.state) },
+            html! { (count(*partitions as i64)) },
+            html! { (lag) },
+            lag.time(),
+        ]
+    };
+    let columns = [
+        left("Group"),
+        left("Protocol"),
+        left("State"),
+        right("Partitions"),
+        right("Lag"),
+        left("Time lag"),
+    ];
+    table(&columns, readers.iter().map(row))
+}

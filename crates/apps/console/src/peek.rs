@@ -1,0 +1,83 @@
+//! Single fetches that read what is at an offset, without the state of a consumer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_client::{Client, Error, Target};
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::fetch_response::PartitionData;
+use milena_protocol::{FetchRequest, Records};
+
+use crate::ask::Partition;
+
+/// The last version of Fetch that names topics.
+const FETCH_BY_NAME: i16 = 12;
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// A larger batch is returned only for the first partition of a request.
+const PARTITION_BYTES_MAX: i32 = 32 << 10;
+const RESPONSE_BYTES_MAX: i32 = 2 << 20;
+
+/// Reads a few batches of each partition. Partitions whose leader does not respond are omitted. The client must already
+/// know the leaders.
+pub async fn fetch(
+    client: &mut Client,
+    starts: &BTreeMap<Partition, i64>,
+    is_read_committed: bool,
+) -> BTreeMap<Partition, PartitionData> {
+    let mut by_leader: BTreeMap<i32, Vec<FetchTopic>> = BTreeMap::new();
+    for ((topic, partition), offset) in starts {
+        let Ok(leader) = client.leader(topic, *partition) else {
+            continue;
+        };
+        let partition = FetchPartition {
+            partition: *partition,
+            fetch_offset: *offset,
+            partition_max_bytes: PARTITION_BYTES_MAX,
+            ..Default::default()
+        };
+        let topics = by_leader.entry(leader.node).or_default();
+        match topics.last_mut().filter(|last| last.topic == *topic) {
+            Some(last) => last.partitions.push(partition),
+            None => topics.push(FetchTopic {
+                topic: topic.clone(),
+                partitions: vec![partition],
+                ..Default::default()
+            }),
+        }
+    }
+    let mut fetched = BTreeMap::new();
+    for (leader, topics) in by_leader {
+        let request = FetchRequest {
+            max_bytes: RESPONSE_BYTES_MAX,
+            isolation_level: i8::from(is_read_committed),
+            topics,
+            ..Default::default()
+        };
+        fetched.extend(call(client, leader, &request).await.unwrap_or_default());
+    }
+    fetched
+}
+
+async fn call(
+    client: &mut Client,
+    leader: i32,
+    request: &FetchRequest,
+) -> Result<Vec<(Partition, PartitionData)>, Error> {
+    let connection = client.connection(Target::Node(leader)).await?;
+    let pending = connection.send_capped(request, FETCH_BY_NAME)?;
+    let mut fetched = Vec::new();
+    for topic in pending.within(TIMEOUT).response().await?.responses {
+        let name = topic.topic.detached();
+        let partitions = topic.partitions.into_iter();
+        fetched.extend(partitions.map(|data| ((name.clone(), data.partition_index), data)));
+    }
+    Ok(fetched)
+}
+
+pub fn batches(data: &PartitionData) -> Bytes {
+    match &data.records {
+        Some(Records::Bytes(bytes)) => bytes.clone(),
+        _ => Bytes::new(),
+    }
+}

@@ -1,0 +1,90 @@
+//! The pages of the schema registry, under the user's ACLs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use milena_client::ClientConfig;
+use milena_console::SchemaSource;
+use milena_registry::service::{ClusterUsers, Registry, Settings};
+
+use crate::node::Node;
+use crate::{admin_and_alice, allow_alice, with_users};
+
+const SUBJECT: &str = "/schemas/orders-value";
+const NEW_VERSION: &str = "/schemas/orders-value/new-version";
+
+fn start_registry(node: &Node) -> Registry {
+    let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw;";
+    let keys = [
+        ("bootstrap.servers", &*node.address()),
+        ("security.protocol", "SASL_PLAINTEXT"),
+        ("sasl.mechanism", "PLAIN"),
+        ("sasl.jaas.config", login),
+        ("schema.registry.listener", "127.0.0.1:0"),
+    ];
+    let keys = BTreeMap::from(keys.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    let client = ClientConfig::new(&keys).unwrap();
+    let settings = Settings::new(&keys, &|_| None, client, "localhost").unwrap();
+    Registry::start(settings, Arc::new(ClusterUsers::new(&keys).unwrap())).unwrap()
+}
+
+#[test]
+fn schemas_are_tested_registered_and_configured_under_the_users_acls() {
+    let mut node = with_users();
+    let registry = start_registry(&node);
+    node.restart_console(SchemaSource::new(&registry));
+    let (admin, alice) = admin_and_alice(&node);
+    admin.send("/new-topic", &[("topic", "orders")]);
+    for subject in ["orders-value", "secret-value"] {
+        let page = admin.send(
+            "/new-schema",
+            &[("subject", subject), ("schema", "\"int\"")],
+        );
+        assert!(
+            page.text.contains("was registered with id 1."),
+            "{}",
+            page.text
+        );
+    }
+    allow_alice(&admin, "DESCRIBE", "orders");
+    let listed = alice.get("/schemas").rows();
+    assert_eq!(
+        listed[1..],
+        [["orders-value", "AVRO", "1", "1", "BACKWARD"]]
+    );
+
+    let (long, string) = (("schema", "\"long\""), ("schema", "\"string\""));
+    let test = |schema| alice.send(NEW_VERSION, &[schema, ("test", "yes")]).text;
+    assert!(test(long).contains("The schema is compatible."));
+    assert!(test(string).contains("The schema is not compatible."));
+    let denied = alice.send(NEW_VERSION, &[long]);
+    assert!(denied.status == 403 && denied.text.contains("&quot;long&quot;</textarea>"));
+    assert_eq!(admin.send(NEW_VERSION, &[string]).status, 409);
+
+    allow_alice(&admin, "WRITE", "orders");
+    assert!(
+        alice
+            .send(NEW_VERSION, &[long])
+            .text
+            .contains("was registered with id 2.")
+    );
+    assert!(
+        alice
+            .send(NEW_VERSION, &[long])
+            .text
+            .contains("already has this schema")
+    );
+    for path in [SUBJECT, "/schemas"] {
+        assert_eq!(alice.send(path, &[("level", "NONE")]).status, 403);
+    }
+    admin.send(SUBJECT, &[("level", "NONE")]);
+    admin.send("/schemas", &[("level", "FULL")]);
+    let listed = admin.get("/schemas");
+    assert_eq!(listed.row("orders-value")[1..], ["AVRO", "2", "2", "NONE"]);
+    assert_eq!(listed.row("secret-value")[4], "FULL");
+
+    let flags = format!(" --schema-registry {} --logical-types ", registry.url);
+    for path in ["/topics/orders/records", "/topics/orders/new-record"] {
+        assert!(admin.get(path).text.contains(&flags), "{path}");
+    }
+}
