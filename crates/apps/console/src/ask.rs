@@ -85,7 +85,8 @@ pub fn unreported(directories: &Directories) -> Option<String> {
     let failed = directories.iter().filter(|(_, dirs)| dirs.is_err());
     let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
     Some(format!(
-        "The replicas on broker {} are unknown: {error}",
+        "The replicas on broker{} {} are unknown: {error}",
+        if brokers.len() == 1 { "" } else { "s" },
         brokers.join(", ")
     ))
 }

@@ -51,6 +51,15 @@ impl Lag {
         }
     }
 
+    pub fn is_partial(&self) -> bool {
+        self.unknown + self.beyond_end > 0
+    }
+
+    /// A lag of at least 0 has no meaning.
+    pub fn is_known(&self) -> bool {
+        self.records > 0 || self.known > 0 && !self.is_partial()
+    }
+
     pub fn time(&self) -> Markup {
         html! { (self.age_ms.map_or("–".into(), span)) }
     }
@@ -67,7 +76,7 @@ impl Lag {
 impl Render for Lag {
     fn render(&self) -> Markup {
         html! {
-            @if self.known > 0 { @if self.unknown > 0 { "at least " } (count(self.records)) }
+            @if self.is_known() { @if self.is_partial() { "at least " } (count(self.records)) }
             @else if self.beyond_end == 0 { "–" }
             @if self.beyond_end > 0 { " " span.badge.bad { "offset beyond the end" } }
         }

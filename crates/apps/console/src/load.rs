@@ -90,8 +90,9 @@ impl Load {
             };
             by_reason.entry(reason).or_default().push(id.to_string());
         }
-        let describe = |(reason, ids): (String, Vec<String>)| {
-            format!("Broker {} is not included. {reason}", ids.join(", "))
+        let describe = |(reason, ids): (String, Vec<String>)| match &ids[..] {
+            [id] => format!("Broker {id} is not included. {reason}"),
+            ids => format!("Brokers {} are not included. {reason}", ids.join(", ")),
         };
         by_reason.into_iter().map(describe).collect()
     }

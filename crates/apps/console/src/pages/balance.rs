@@ -162,7 +162,7 @@ fn plan(proposal: &Proposal) -> Markup {
         @else {
             p {
                 (many(proposal.moves.len() + proposal.dir_moves.len(), "move")) ", " (bytes(proposal.bytes() as i64))
-                " to copy: about " (span(proposal.estimated_time.as_millis() as i64))
+                " to copy. Estimated time: " (span(proposal.estimated_time.as_millis() as i64))
                 " at " (bytes(proposal.throttle as i64)) "/s per broker."
             }
         }

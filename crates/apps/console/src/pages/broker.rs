@@ -117,7 +117,8 @@ fn configuration<'a>(configs: impl Iterator<Item = &'a Config>) -> Markup {
     let row = |config: &&Config| {
         // The first synonym is the one in effect.
         let overridden = config.synonyms.iter().skip(1);
-        let overridden = overridden.filter_map(|it| Some((it, it.value.as_ref()?)));
+        let overridden =
+            overridden.filter_map(|it| Some((it, it.value.as_ref().filter(|it| !it.is_empty())?)));
         vec![
             html! { (config.name) },
             html! { code { (value(config)) } },

@@ -94,7 +94,7 @@ async fn lags(client: &mut Client) -> Result<Lags, Error> {
     let offsets = committed(client, &all[..all.len().min(GROUPS_COMPARED_MAX)]).await;
     let fetched = lag::Lags::fetch(client, offsets.values(), lag::SMALL_LAG_MAX).await;
     let totals = || offsets.iter().map(|(id, own)| (id, fetched.total(own)));
-    let complete = totals().filter(|(_, lag)| lag.unknown + lag.beyond_end == 0);
+    let complete = totals().filter(|(_, lag)| !lag.is_partial());
     let mut known: Vec<(String, i64)> = complete
         .map(|(id, lag)| (id.clone(), lag.records))
         .collect();

@@ -162,8 +162,8 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
     html! {
         p {
             "Lag: "
-            @if total.known == 0 { "unknown" } @else {
-                @if total.known < offsets.len() { "at least " }
+            @if !total.is_known() { "unknown" } @else {
+                @if total.is_partial() { "at least " }
                 (many(total.records as usize, "record"))
             }
             @if total.age_ms.is_some() { " (" (total.time()) ")" }

@@ -49,7 +49,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             div id="now" data-fresh="5" {
                 @if moves.is_empty() && after.is_empty() { p.well { "No reassignment is in progress." } }
                 @else {
-                    p { (many(after.len(), "replica")) " being copied." }
+                    p { "Copying " (many(after.len(), "replica")) "." }
                     (copies(&before, &after))
                 }
                 @if let Some(omission) = ask::unreported(&directories) { p.soft { (omission) } }

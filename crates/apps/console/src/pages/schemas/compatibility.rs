@@ -44,7 +44,7 @@ pub fn level_form(
     path: &str,
 ) -> Markup {
     let options = LEVELS.map(|level| (level, level));
-    let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "LEVEL"}}'"#);
+    let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{level}"}}'"#);
     let line = api.curl(&arguments, &config_path(subject));
     let fields = choice("Compatibility level", "level", &options, level);
     form(visit, path, Button::Does("Set level"), fields, line)

@@ -168,8 +168,27 @@ async fn test(api: &Api, draft: &Draft) -> Result<Markup, Trouble> {
         } @else {
             div.trouble role="alert" {
                 b { "The schema is not compatible." }
-                ul { @for message in messages.iter().filter_map(Json::as_str) { li { (message) } } }
+                ul { @for message in messages.iter().filter_map(Json::as_str).filter_map(readable) { li { (message) } } }
             }
         }
     })
+}
+
+/// Extracts the sentence from a message in Confluent's format, and omits the messages that only repeat the request.
+fn readable(message: &str) -> Option<String> {
+    if message.starts_with("{oldSchema:") || message.starts_with("{validateFields:") {
+        return None;
+    }
+    if let Some(version) = message.strip_prefix("{oldSchemaVersion: ") {
+        return Some(format!(
+            "It was compared with version {}.",
+            version.trim_end_matches('}')
+        ));
+    }
+    let description = message
+        .split_once("description:'")
+        .and_then(|it| it.1.split_once("', additionalInfo:'"));
+    Some(description.map_or(message.to_owned(), |(text, details)| {
+        format!("{text} ({}).", details.trim_end_matches("'}"))
+    }))
 }
