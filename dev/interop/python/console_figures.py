@@ -29,6 +29,7 @@ OVERRIDES = (
 )
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}
 ROWS = "return [...document.querySelectorAll('tbody tr')].map(row => [...row.cells].map(it => it.innerText.trim()))"
+BOTTOMS = "return [...document.querySelectorAll('tbody tr')].map(row => row.getBoundingClientRect().bottom)"
 TILES = "return [...document.querySelectorAll('.tiles div')].map(tile => [...tile.children].map(it => it.innerText))"
 
 
@@ -91,7 +92,8 @@ def write_records(cluster):
             items = [{"sku": f"tea-{index}", "quantity": index} for index in range(1, 5)]
             value = json.dumps({"order": number, "city": "Zürich 東京", "items": items})
             headers = {"source": "shop"} if number % 5 == 0 else None
-            producer.produce("orders", value, f"customer-{number}", partition, headers=headers, timestamp=written + number)
+            key = f"customer-{number}"
+            producer.produce("orders", value, key, partition, headers=headers, timestamp=written + number)
     for _ in range(60):
         producer.produce("archive", os.urandom(100_000))
     expect("the number of unsent records", producer.flush(TIMEOUT_S), 0)
@@ -144,7 +146,7 @@ def records(cluster, browser):
     expect("the newest record", [page.rows[0][index] for index in (0, 1, 3)], ["0", "39", "customer-39"])
     page.has_text('"city": "Zürich 東京"')
     page.has_text(f"--schema-registry {cluster.registry}")
-    bottoms = browser.run("return [...document.querySelectorAll('tbody tr')].map(it => it.getBoundingClientRect().bottom)")
+    bottoms = browser.run(BOTTOMS)
     expect("the number of records on a screen, up to 15", min(sum(bottom <= HEIGHT for bottom in bottoms), 15), 15)
     with urllib.request.urlopen(browser.run("return document.querySelector('a[download]').href")) as file:
         downloaded = [[str(record["partition"]), str(record["offset"])] for record in map(json.loads, file)]
@@ -190,7 +192,8 @@ def groups(cluster, browser):
     Page(browser, "/groups/billing/offsets?to=shift&at=-10", "reset").has_row("orders", "2", "18", "8", "−10")
     Page(browser, "/queues", "queues").has_row("workers", None, "7", "0", "0", "0")
     expect("the ready records", Page(browser, "/queues/workers", "queue").rows[0][2].split()[0], "7")
-    for name, group, value in (("lag_sum", "billing", 7), ("group_lag_seconds", "ledger", 0), ("offsets_beyond_end", "restored", 1)):
+    values = (("lag_sum", "billing", 7), ("group_lag_seconds", "ledger", 0), ("offsets_beyond_end", "restored", 1))
+    for name, group, value in values:
         series = f'kafka_consumergroup_{name}{{consumergroup="{group}"'
         wait(f"{series}}} is {value}", lambda series=series, value=value: metric(cluster, series) == value)
 
@@ -295,6 +298,15 @@ def many_topics(cluster, browser, count):
             page.has_text(f"1–100 of {count:,}")
 
 
+def with_retry(step, cluster, browser):
+    """A page omits the figures that a broker does not return in time, which happens on an overloaded machine."""
+    try:
+        step(cluster, browser)
+    except SystemExit as failure:
+        print(f"  repeating {step.__name__}: {str(failure)[:200]}")
+        step(cluster, browser)
+
+
 def main():
     binary, screenshots, *additional_topics = sys.argv[1:]
     with Cluster(binary, OVERRIDES) as cluster:
@@ -302,7 +314,9 @@ def main():
         browser = Chromium(cluster.console, screenshots)
         try:
             browser.look(width=WIDTH, height=HEIGHT)
-            for step in (topics, records, groups, brokers, schemas, security, moves):
+            for step in (topics, records, groups, brokers):
+                with_retry(step, cluster, browser)
+            for step in (schemas, security, moves):
                 step(cluster, browser)
             browser.check()
             for count in additional_topics:

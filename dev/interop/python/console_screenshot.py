@@ -45,7 +45,7 @@ def run_load(cluster, seconds):
 def main():
     seconds = int(sys.argv[1]) if len(sys.argv) > 1 else 120
     with Cluster(os.environ["MILENA_BIN"], preferred_ports=[9092]) as cluster:
-        cluster.create(dict.fromkeys(TOPICS, [[1, 2, 3], [2, 3, 1], [3, 1, 2]]))
+        cluster.create({topic: [[1, 2, 3], [2, 3, 1], [3, 1, 2]] for topic in TOPICS})
         browser = Chromium(cluster.console, DOCS)
         try:
             browser.look(width=1366, height=800)

@@ -59,6 +59,9 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             "Stop its members, and reset its offsets on its page.",
         );
     }
+    if let Err(error) = &lags {
+        report.not_checked("consumer lag", error);
+    }
     let details = match &snapshot {
         Ok(snapshot) => {
             health::check(
@@ -216,10 +219,8 @@ fn charts(load: &Load, lags: &Result<Lags, Error>) -> Markup {
             (timeline("Largest consumer lags (records)", &largest, count))
         }
         @for omission in load.omissions() { p.soft { (omission) } }
-        @match lags {
-            Ok(Lags { omitted: 0, .. }) => {},
-            Ok(lags) => p.soft { "Groups whose lag was not determined: " (lags.omitted) "." },
-            Err(error) => p.soft { "The consumer lags are unknown: " (error) },
+        @if let Some(lags) = lags.as_ref().ok().filter(|lags| lags.omitted > 0) {
+            p.soft { "Groups whose lag was not determined: " (lags.omitted) "." }
         }
     }
 }
