@@ -294,6 +294,7 @@ def many_topics(cluster, browser, count):
         started = time.monotonic()
         page = Page(browser, path, f"many-{name}")
         print(f"  {path} with {count:,} topics took {1000 * (time.monotonic() - started):.0f} ms")
+        expect(f"the error of {path}", browser.run("return document.querySelector('main > .trouble')?.innerText"), None)
         if name == "topics":
             page.has_text(f"1–100 of {count:,}")
 

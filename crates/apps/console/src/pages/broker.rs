@@ -1,6 +1,7 @@
 //! One broker: its load, its log directories, its configuration with the source of each value, and its partitions.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use maud::{Markup, html};
 use milena_admin::Snapshot;
@@ -8,7 +9,7 @@ use milena_admin::snapshot::{Broker, LogDir, Partition};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult as Config;
 use milena_web::path;
 
-use super::brokers::{self, TIMEOUT, broker_state, disk};
+use super::brokers::{self, broker_state, disk};
 use super::topic_configuration::{DEFAULT, source, value};
 use crate::load::Load;
 use crate::parts::{
@@ -23,6 +24,9 @@ pub const PAGE: Page = Page {
     name: None,
     show: |visit| Box::pin(show(visit)),
 };
+
+/// The page does not refresh itself, so it can wait longer for a busy cluster than the list of brokers.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A topic, a partition's index, and its replicas.
 type Hosted<'a> = (&'a str, i32, &'a Partition);
