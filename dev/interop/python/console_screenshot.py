@@ -1,6 +1,6 @@
 """Takes docs/console.png: the dashboard of three nodes after two minutes of load.
 
-Usage: MILENA_BIN=target/release/milena python3 dev/interop/python/console_screenshot.py [SECONDS]
+Usage: MILENA_BIN=target/release/milena python3 -B dev/interop/python/console_screenshot.py [SECONDS]
 It needs Chromium, its driver and the package confluent-kafka.
 """
 
@@ -28,7 +28,7 @@ def run_load(cluster, seconds):
     consumers = {group: Consumer({**settings, "group.id": group}) for group in GROUPS}
     for consumer, topic in zip(consumers.values(), TOPICS):
         consumer.subscribe([topic])
-    value = json.dumps({"items": [{"sku": f"tea-{index}", "quantity": index} for index in range(30)]})
+    value = json.dumps({"items": [{"sku": f"tea-{index}", "quantity": index} for index in range(8)]})
     started = time.monotonic()
     while (elapsed := time.monotonic() - started) < seconds:
         for number in range(round(130 + 60 * math.sin(elapsed / 12))):
@@ -54,6 +54,7 @@ def main():
             browser.ask("POST", "/url", {"url": "about:blank"})
             run_load(cluster, seconds)
             browser.open("/")
+            browser.run("document.documentElement.style.overflow = 'hidden'")
             browser.picture("console")
         finally:
             browser.end()
