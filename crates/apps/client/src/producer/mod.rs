@@ -28,6 +28,9 @@ use crate::{Client, Error, Metric, Target};
 use batch::QueuedBatch;
 use transactions::Transactions;
 
+/// A topic that a request creates is unknown for a moment. Only a longer absence is reported as a retry.
+const CREATION_TIME: Duration = Duration::from_secs(2);
+
 /// A record to send.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
@@ -260,14 +263,26 @@ impl Producer {
         }
         let block_max = self.config.block_max;
         let names = [topic.clone()];
+        let quiet_until = Instant::now() + CREATION_TIME.min(block_max / 2);
         let known = self
             .client
             .retry_within("metadata", block_max, async |client: &mut Client| {
-                let answer = client.metadata_once(Some(&names), true).await?;
-                let found = answer.topics.first();
-                let code =
-                    found.map_or(ErrorCode::UnknownTopicOrPartition.code(), |t| t.error_code);
-                Error::check_topic(&names[0], code)
+                loop {
+                    let answer = client.metadata_once(Some(&names), true).await?;
+                    let found = answer.topics.first();
+                    let code =
+                        found.map_or(ErrorCode::UnknownTopicOrPartition.code(), |t| t.error_code);
+                    let pending = [
+                        ErrorCode::UnknownTopicOrPartition,
+                        ErrorCode::LeaderNotAvailable,
+                    ];
+                    if !pending.map(ErrorCode::code).contains(&code)
+                        || Instant::now() >= quiet_until
+                    {
+                        return Error::check_topic(&names[0], code);
+                    }
+                    tokio::time::sleep(client.config().backoff(0).max(CREATION_TIME / 100)).await;
+                }
             });
         self.metadata_since = Instant::now();
         match known.await {
