@@ -60,7 +60,7 @@ impl Limit {
 
     const fn row(self) -> (usize, &'static str) {
         match self {
-            Limit::SchemaBytes => (4 << 20, "bytes in a schema"),
+            Limit::SchemaBytes => (6 << 20, "bytes in a schema"),
             Limit::NameBytes => (1024, "bytes in a full name"),
             Limit::JsonDepth => (200, "levels of JSON nesting"),
             Limit::JsonValues => (1_000_000, "values in a JSON text"),

@@ -55,7 +55,8 @@ pub struct Incompatibility {
     pub reason: String,
 }
 
-/// A comparison reports at most this many reasons, because shared types can multiply them exponentially.
+/// Shared types can multiply reasons exponentially. Beyond this many, only reasons of a new kind are added, so that a
+/// caller that ignores some kinds still sees the others.
 const FINDINGS_MAX: usize = 32;
 
 /// The incompatibilities below one location, with paths relative to it.
@@ -64,7 +65,7 @@ pub(crate) struct Findings(pub Vec<Incompatibility>);
 
 impl Findings {
     pub fn add(&mut self, kind: &str, path: &str, reason: impl Into<String>) {
-        if self.0.len() < FINDINGS_MAX {
+        if self.0.len() < FINDINGS_MAX || !self.has_kind(kind) {
             self.0.push(Incompatibility {
                 kind: kind.into(),
                 path: abridge(path),
@@ -81,6 +82,10 @@ impl Findings {
                 found.reason,
             );
         }
+    }
+
+    pub fn has_kind(&self, kind: &str) -> bool {
+        self.0.iter().any(|it| it.kind == kind)
     }
 
     pub fn is_empty(&self) -> bool {

@@ -22,7 +22,7 @@ pub enum Json {
 }
 
 impl Json {
-    /// Parses one value. If a key is repeated, its last value takes its first position.
+    /// Parses one value, which can follow a byte order mark. If a key is repeated, its last value takes its first position.
     pub fn parse(text: &str) -> Result<Json> {
         Parser {
             text,
@@ -230,6 +230,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn document(mut self) -> Result<Json> {
+        self.eat("\u{feff}");
         let value = self.value(0)?;
         self.skip_space();
         if self.at < self.text.len() {
@@ -393,7 +394,7 @@ impl Parser<'_> {
 /// The length of the complete `//` or `/* */` comment at the start of `text`.
 pub(crate) fn comment_length(text: &str) -> Option<usize> {
     if text.starts_with("//") {
-        return Some(text.find('\n').unwrap_or(text.len()));
+        return Some(text.find(['\n', '\r']).unwrap_or(text.len()));
     }
     Some(text.strip_prefix("/*")?.find("*/")? + 4)
 }

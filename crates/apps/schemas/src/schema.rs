@@ -1,7 +1,9 @@
 //! A parsed schema of any format.
 
-use crate::error::{Budget, Error, Limit, Result, bad_data};
-use crate::format::{Dependency, Findings, Format, Incompatibility, Notation};
+use std::collections::BTreeSet;
+
+use crate::error::{Budget, Error, Limit, Result, bad_data, invalid};
+use crate::format::{Dependency, Findings, Format, Incompatibility, Notation, abridge};
 use crate::json::Json;
 use crate::{avro, json_schema, protobuf};
 
@@ -23,8 +25,8 @@ impl Schema {
         Schema::new(format, text, dependencies, true)
     }
 
-    /// Parses a schema that a registry has already accepted. Avro's names and default values are not validated,
-    /// because older registries did not validate them.
+    /// Parses a schema that a registry has already accepted. Avro's names and default values and Protobuf's reserved
+    /// numbers are not validated, because other registries did not validate them.
     pub fn parse_stored(format: Format, text: &str, dependencies: &[Dependency]) -> Result<Schema> {
         Schema::new(format, text, dependencies, false)
     }
@@ -40,9 +42,21 @@ impl Schema {
         Limit::ReferenceBytes.check(dependencies.iter().map(|it| it.text.len()).sum())?;
         Ok(Schema(match format {
             Format::Avro => Parsed::Avro(avro::parse(text, dependencies, strict)?),
-            Format::Json => Parsed::Json(json_schema::parse(text, dependencies)?),
-            Format::Protobuf => Parsed::Protobuf(Box::new(protobuf::parse(text, dependencies)?)),
+            Format::Json => Parsed::Json(json_schema::parse(text, dependencies, strict)?),
+            Format::Protobuf => {
+                Parsed::Protobuf(Box::new(protobuf::parse(text, dependencies, strict)?))
+            }
         }))
+    }
+
+    /// The text that would be stored for a schema whose syntax is valid, even if [`Schema::parse_stored`] rejects it.
+    pub fn unchecked_text(format: Format, text: &str) -> Result<String> {
+        Limit::SchemaBytes.check(text.len())?;
+        match format {
+            Format::Avro => Err(invalid("an Avro schema must be valid to be printed")),
+            Format::Json => json_schema::unchecked_text(text),
+            Format::Protobuf => protobuf::unlinked_text(text),
+        }
     }
 
     pub fn format(&self) -> Format {
@@ -71,6 +85,48 @@ impl Schema {
         }
     }
 
+    /// The texts that this registry, its earlier releases or Confluent's registry would store for this schema. If a
+    /// subject has several of them, the first applies.
+    pub fn known_texts(&self, normalize: bool) -> Result<Vec<String>> {
+        Ok(match &self.0 {
+            Parsed::Protobuf(schema) => schema.known_texts(normalize),
+            _ if normalize => vec![self.normalized_text()?],
+            _ => vec![self.text().into()],
+        })
+    }
+
+    /// A text that is equal for Avro schemas that differ only in the order of their properties and aliases, or in
+    /// whether a type is referenced or included. Confluent's registry regards those as one schema.
+    pub fn comparable_text(&self) -> Option<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => avro::comparable(schema).ok(),
+            Parsed::Json(_) | Parsed::Protobuf(_) => None,
+        }
+    }
+
+    /// The fields that the schema's record, object or outermost messages declare themselves.
+    pub fn fields(&self) -> BTreeSet<String> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.fields(),
+            Parsed::Json(schema) => schema.fields.clone(),
+            Parsed::Protobuf(schema) => schema.fields(),
+        }
+    }
+
+    /// The additional checks of `validateFields`: a Protobuf schema must be valid for protoc, and the name of a JSON
+    /// property must not start with `$$`.
+    pub fn validate_fields(&self) -> Result<()> {
+        let defect = match &self.0 {
+            Parsed::Avro(_) => None,
+            Parsed::Json(schema) => {
+                let field = schema.fields.iter().find(|it| it.starts_with("$$"));
+                field.map(|it| format!("the name of the property {} starts with $$", abridge(it)))
+            }
+            Parsed::Protobuf(schema) => schema.defect.clone(),
+        };
+        defect.map_or(Ok(()), |it| Err(invalid(it)))
+    }
+
     /// The text for the REST API's `format` parameter: `resolved` inlines Avro's references, `serialized` returns a
     /// base64 `FileDescriptorProto`, and `ignore_extensions` omits Protobuf's extensions and custom options. Any other
     /// value returns `None`, which means the stored text.
@@ -84,7 +140,7 @@ impl Schema {
     }
 
     /// Returns the reasons why this schema cannot read data that was written with `writer`, by Confluent's rules.
-    /// The list is empty if the schemas are compatible, and it is cut off after 32 reasons.
+    /// The list is empty if the schemas are compatible, and after 32 reasons it omits repeated kinds.
     pub fn check_reads(
         &self,
         writer: &Schema,

@@ -17,4 +17,4 @@ pub use compatibility::compare;
 pub use data::{decode, encode};
 pub use model::Avro;
 pub use parse::parse;
-pub use print::{normalized, resolved};
+pub use print::{comparable, normalized, resolved};

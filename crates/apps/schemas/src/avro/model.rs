@@ -1,6 +1,6 @@
 //! A parsed Avro schema. Named types are in a table, so that recursive types need no cycles of pointers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::json::Json;
 
@@ -13,6 +13,18 @@ pub struct Avro {
     /// The named types that referenced schemas define.
     pub imported: Vec<usize>,
     pub text: String,
+}
+
+impl Avro {
+    /// The names of the fields, if the schema is a record.
+    pub fn fields(&self) -> BTreeSet<String> {
+        if let Type::Named(index) = self.root
+            && let Body::Record { fields, .. } = &self.named[index].body
+        {
+            return fields.iter().map(|it| it.name.clone()).collect();
+        }
+        BTreeSet::new()
+    }
 }
 
 #[derive(Debug)]

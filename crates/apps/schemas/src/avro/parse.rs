@@ -152,9 +152,8 @@ impl<'a> Parser<'a> {
                 extra,
             )),
             "record" | "error" | "enum" | "fixed" => self.definition(json, kind, space, extra),
-            _ => Err(invalid(format!(
-                "\"type\" must be a primitive or complex type, not {kind}"
-            ))),
+            // Like Java, treat any other name as a reference and ignore its properties.
+            _ => self.reference(kind, space),
         }
     }
 

@@ -5,26 +5,39 @@ use crate::error::{Limit, Result};
 use crate::json::Json;
 
 pub fn stored(schema: &Avro) -> Result<String> {
-    print(schema, &schema.imported, false)
+    print(schema, &schema.imported, Form::Stored)
 }
 
 /// Sorts properties and aliases. Unlike Parsing Canonical Form, it keeps documentation and defaults.
 pub fn normalized(schema: &Avro) -> Result<String> {
-    print(schema, &schema.imported, true)
+    print(schema, &schema.imported, Form::Normalized)
 }
 
 /// Includes the definitions of referenced types.
 pub fn resolved(schema: &Avro) -> Result<String> {
-    print(schema, &[], false)
+    print(schema, &[], Form::Stored)
 }
 
-fn print(schema: &Avro, known: &[usize], normalize: bool) -> Result<String> {
+/// Is equal for two schemas if Java's `Schema.equals` holds and they have the same documentation and aliases.
+pub fn comparable(schema: &Avro) -> Result<String> {
+    print(schema, &[], Form::Sorted)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    Stored,
+    Sorted,
+    Normalized,
+}
+
+fn print(schema: &Avro, known: &[usize], form: Form) -> Result<String> {
     let mut printed = vec![false; schema.named.len()];
     known.iter().for_each(|index| printed[*index] = true);
     let mut printer = Printer {
         named: &schema.named,
         printed,
-        normalize,
+        normalize: form == Form::Normalized,
+        sort: form != Form::Stored,
     };
     Ok(printer.schema(&schema.root, "", 0)?.to_string())
 }
@@ -33,6 +46,8 @@ struct Printer<'a> {
     named: &'a [Named],
     printed: Vec<bool>,
     normalize: bool,
+    /// Whether properties and aliases are sorted.
+    sort: bool,
 }
 
 fn put(members: &mut Properties, key: &str, value: impl Into<Json>) {
@@ -86,7 +101,7 @@ impl Printer<'_> {
             return Ok(relative(&named.name, space).into());
         }
         let kind = match named.body {
-            Body::Record { is_error: true, .. } if !self.normalize => "error",
+            Body::Record { is_error: true, .. } if !self.sort => "error",
             Body::Record { .. } | Body::Undefined => "record",
             Body::Enum { .. } => "enum",
             Body::Fixed(_) => "fixed",
@@ -127,7 +142,7 @@ impl Printer<'_> {
         }
         members.extend(self.properties(&named.properties));
         let mut aliases: Vec<&Name> = named.aliases.iter().collect();
-        if self.normalize {
+        if self.sort {
             aliases.sort_by_key(|alias| &alias.full);
         }
         if !aliases.is_empty() {
@@ -162,7 +177,7 @@ impl Printer<'_> {
         }
         put(&mut members, "order", field.order.as_deref());
         let mut aliases = field.aliases.clone();
-        if self.normalize {
+        if self.sort {
             aliases.sort();
         }
         put(
@@ -175,7 +190,7 @@ impl Printer<'_> {
     }
 
     fn value(&self, value: &Json) -> Json {
-        if self.normalize {
+        if self.sort {
             value.clone().sorted()
         } else {
             value.clone()
@@ -187,7 +202,7 @@ impl Printer<'_> {
             .iter()
             .map(|(key, value)| (key.clone(), self.value(value)))
             .collect();
-        if self.normalize {
+        if self.sort {
             // A logical type and a decimal's parameters come before the other properties.
             let logical = properties
                 .iter()

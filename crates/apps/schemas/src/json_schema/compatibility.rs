@@ -4,9 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
-use super::model::{Bounds, Criterion, Id, JsonSchema, Kind, Number, Pattern, is_multiple};
-use crate::error::{Budget, Limit, Result};
+use super::model::{Bounds, Criterion, Id, JsonSchema, Kind, Number, is_multiple};
+use super::pattern::Pattern;
+use crate::error::{Budget, Result};
 use crate::format::Findings;
+
+/// Deeper pairs are compared later, so that a long chain of definitions needs no more stack.
+const DEPTH_MAX: usize = 100;
 
 pub fn compare(reader: &JsonSchema, writer: &JsonSchema, budget: &mut Budget) -> Result<Findings> {
     let mut checker = Checker {
@@ -17,29 +21,29 @@ pub fn compare(reader: &JsonSchema, writer: &JsonSchema, budget: &mut Budget) ->
         depth: 0,
         known: BTreeMap::new(),
         assumed: BTreeSet::new(),
+        deferred: Vec::new(),
     };
-    loop {
-        let found = checker.nodes(reader.root, writer.root)?;
-        // A recursive pair is assumed to be compatible while it is being compared. If that was wrong, the results
-        // that relied on it are computed again.
-        let assumed = std::mem::take(&mut checker.assumed);
-        let is_incompatible =
-            |known: &Option<Findings>| known.as_ref().is_some_and(|it| !it.is_empty());
-        if !assumed
-            .iter()
-            .any(|pair| is_incompatible(&checker.known[pair]))
-        {
-            let mut all = Findings::default();
-            all.nest("#", found);
-            all.0
-                .iter_mut()
-                .filter(|it| it.path == "#")
-                .for_each(|it| it.path.push('/'));
-            return Ok(all);
-        }
-        checker.budget.spend(checker.known.len())?;
-        checker.known.retain(|_, known| is_incompatible(known));
+    let mut all = Findings::default();
+    all.nest("#", checker.settled(reader.root, writer.root)?);
+    all.0
+        .iter_mut()
+        .filter(|it| it.path == "#")
+        .for_each(|it| it.path.push('/'));
+    checker.dynamic_anchors(&mut all)?;
+    Ok(all)
+}
+
+/// For each anchor that a dynamic reference names, the nodes that have it.
+fn dynamic_targets(schema: &JsonSchema) -> BTreeMap<&str, Vec<Id>> {
+    let names = schema
+        .nodes
+        .iter()
+        .filter_map(|it| it.dynamic_anchor.as_deref());
+    let mut targets: BTreeMap<&str, Vec<Id>> = names.map(|name| (name, Vec::new())).collect();
+    for (name, id) in schema.dynamic_anchors.values().flatten() {
+        targets.entry(name).and_modify(|ids| ids.push(*id));
     }
+    targets
 }
 
 type Pair = (bool, Id, Id);
@@ -53,10 +57,63 @@ pub struct Checker<'a> {
     depth: usize,
     /// `None` while the pair is being compared.
     known: BTreeMap<Pair, Option<Findings>>,
+    /// The pairs that were taken as compatible, because they are recursive or deferred.
     assumed: BTreeSet<Pair>,
+    deferred: Vec<Pair>,
 }
 
 impl Checker<'_> {
+    /// Compares two nodes. If an assumption was wrong, the results that can have relied on it are computed again.
+    fn settled(&mut self, reader: Id, writer: Id) -> Result<Findings> {
+        let mut deep = Findings::default();
+        loop {
+            let mut found = self.nodes(reader, writer)?;
+            while let Some((is_negated, reader, writer)) = self.deferred.pop() {
+                self.set_negated(is_negated);
+                let inner = self.nodes(reader, writer)?;
+                self.set_negated(false);
+                if !is_negated {
+                    deep.nest("/...", inner);
+                }
+            }
+            let assumed = std::mem::take(&mut self.assumed);
+            let is_incompatible =
+                |known: &Option<Findings>| known.as_ref().is_some_and(|it| !it.is_empty());
+            if !assumed
+                .iter()
+                .any(|pair| is_incompatible(&self.known[pair]))
+            {
+                // An incompatible result is not computed again, so it can lack what the deferred pairs have added.
+                deep.0
+                    .retain(|it| !found.is_empty() && !found.has_kind(&it.kind));
+                found.nest("", deep);
+                return Ok(found);
+            }
+            self.budget.spend(self.known.len())?;
+            self.known.retain(|_, known| is_incompatible(known));
+        }
+    }
+
+    /// The nodes are compared by their static targets. This compares the targets that can override those.
+    fn dynamic_anchors(&mut self, found: &mut Findings) -> Result<()> {
+        let written = dynamic_targets(self.writer);
+        for (name, own) in dynamic_targets(self.reader) {
+            let other = written.get(name).map_or(&[][..], Vec::as_slice);
+            if own.len().max(other.len()) <= 1 {
+                continue;
+            }
+            if own.len() != other.len() {
+                let reason = "the dynamic anchor has other definitions in the reader, which cannot be compared";
+                found.add("DYNAMIC_ANCHOR_CHANGED", &format!("#{name}"), reason);
+                continue;
+            }
+            for (reader, writer) in own.iter().zip(other) {
+                found.nest(&format!("#{name}"), self.settled(*reader, *writer)?);
+            }
+        }
+        Ok(())
+    }
+
     pub fn nodes(&mut self, reader: Id, writer: Id) -> Result<Findings> {
         let (reader, writer) = (self.reader.target(reader), self.writer.target(writer));
         let pair = (self.is_negated, reader, writer);
@@ -66,9 +123,14 @@ impl Checker<'_> {
             self.budget.spend(known.steps())?;
             return Ok(known);
         }
+        if self.depth == DEPTH_MAX {
+            self.budget.spend(4)?;
+            self.assumed.insert(pair);
+            self.deferred.push(pair);
+            return Ok(Findings::default());
+        }
         self.known.insert(pair, None);
         self.depth += 1;
-        Limit::Depth.check(self.depth)?;
         let found = if self.fits_a_branch(reader, writer)? {
             Findings::default()
         } else {
@@ -165,9 +227,9 @@ impl Checker<'_> {
     }
 
     fn negations(&mut self, reader: Id, writer: Id) -> Result<Findings> {
-        self.exchange_roles();
+        self.set_negated(!self.is_negated);
         let inner = self.nodes(writer, reader)?;
-        self.exchange_roles();
+        self.set_negated(!self.is_negated);
         let mut found = Findings::default();
         if !inner.is_empty() {
             found.add(
@@ -179,9 +241,10 @@ impl Checker<'_> {
         Ok(found)
     }
 
-    fn exchange_roles(&mut self) {
-        std::mem::swap(&mut self.reader, &mut self.writer);
-        self.is_negated = !self.is_negated;
+    fn set_negated(&mut self, is_negated: bool) {
+        if std::mem::replace(&mut self.is_negated, is_negated) != is_negated {
+            std::mem::swap(&mut self.reader, &mut self.writer);
+        }
     }
 
     fn combined(

@@ -1,12 +1,14 @@
 //! Loads a JSON Schema. It works through a queue, so that chains of references use no stack.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
+use super::dialect::{Draft, Keywords};
+use super::documents::{Documents, address};
 use super::model::{
-    ANYTHING, Array, Bounds, Criterion, Id, JsonSchema, Kind, NOTHING, Node, Number, Object,
-    Pattern, Rest, comparable,
+    ANYTHING, Array, Bounds, Criterion, Id, JsonSchema, Kind, NOTHING, Node, Number, Object, Rest,
+    comparable,
 };
+use super::pattern::Pattern;
 use crate::error::{Error, Limit, Result, invalid};
 use crate::format::Dependency;
 use crate::json::Json;
@@ -29,33 +31,57 @@ const IMPLIED: [(&str, &str); 4] = [
     ("string", "minLength maxLength pattern format"),
 ];
 
-pub fn parse(text: &str, dependencies: &[Dependency]) -> Result<JsonSchema> {
+pub fn parse(text: &str, dependencies: &[Dependency], strict: bool) -> Result<JsonSchema> {
     let root = Json::parse(text)?.with_numbers(big_decimal);
-    let referenced: Vec<Json> = dependencies
+    let referenced: Vec<(&str, Json)> = dependencies
         .iter()
-        .map(|it| Json::parse(it.text))
+        .map(|it| Ok((it.name, Json::parse(it.text)?)))
         .collect::<Result<_>>()?;
-    let nothing = Node {
-        kind: Kind::Nothing,
-        ..Node::default()
-    };
-    let mut loader = Loader {
-        nodes: vec![Node::default(), nothing],
-        ..Loader::default()
-    };
-    loader.index(&root, "")?;
-    for (dependency, json) in dependencies.iter().zip(&referenced) {
-        loader.index(json, &resolve("", dependency.name))?;
+    let load = |is_tolerant| load_all(&root, Documents::new(&root, &referenced, is_tolerant)?);
+    load(false).or_else(|error| match error {
+        // A stored schema, or one that names no draft, can rely on the identifiers of another draft.
+        Error::Invalid(_) if !strict || root.get("$schema").is_none() => {
+            load(true).map_err(|_| error)
+        }
+        _ => Err(error),
+    })
+}
+
+/// The text that would be stored, without checking any keyword.
+pub fn unchecked_text(text: &str) -> Result<String> {
+    match Json::parse(text)?.with_numbers(big_decimal) {
+        root @ (Json::Object(_) | Json::Bool(_)) => Ok(root.to_string()),
+        _ => Err(not_a_schema()),
     }
-    let id = loader.node(&root)?;
+}
+
+fn not_a_schema() -> Error {
+    invalid("a schema must be an object or a boolean")
+}
+
+fn load_all<'a>(root: &'a Json, documents: Documents<'a>) -> Result<JsonSchema> {
+    let mut loader = Loader {
+        documents,
+        nodes: vec![Node::default(), plain(Kind::Nothing)],
+        ids: BTreeMap::new(),
+        queue: Vec::new(),
+        anchors: BTreeMap::new(),
+    };
+    let id = loader.node(root)?;
     while let Some((id, json)) = loader.queue.pop() {
         loader.nodes[id] = loader.load(json)?;
     }
-    let mut nodes = loader.nodes;
-    shorten_references(&mut nodes)?;
+    let fields = root.get("properties").map_or(&[][..], Json::members);
     Ok(JsonSchema {
-        nodes,
+        targets: targets(&loader.nodes)?,
+        has_unevaluated: loader
+            .nodes
+            .iter()
+            .any(|it| it.unevaluated_properties.or(it.unevaluated_items).is_some()),
+        nodes: loader.nodes,
+        dynamic_anchors: loader.anchors,
         root: id,
+        fields: fields.iter().map(|it| it.0.clone()).collect(),
         text: root.to_string(),
     })
 }
@@ -94,78 +120,29 @@ fn big_decimal(number: &str) -> Json {
     })
 }
 
-fn shorten_references(nodes: &mut [Node]) -> Result<()> {
-    for id in 0..nodes.len() {
+/// For each node, the end of its chain of references.
+fn targets(nodes: &[Node]) -> Result<Vec<Id>> {
+    let follow = |id: Id| {
         let (mut target, mut steps) = (id, 0);
         while let Kind::Reference(next) = nodes[target].kind {
             (target, steps) = (next, steps + 1);
             Limit::ReferenceDepth.check(steps)?;
         }
-        if target != id {
-            nodes[id].kind = Kind::Reference(target);
-        }
-    }
-    Ok(())
-}
-
-/// Resolves a URI reference against a base. The result is only ever used as a key in a table.
-fn resolve(base: &str, reference: &str) -> String {
-    let reference = reference.trim_end_matches('#');
-    if reference.is_empty() || reference.starts_with('#') {
-        return format!("{base}{reference}");
-    }
-    if reference
-        .split('/')
-        .next()
-        .is_some_and(|first| first.contains(':'))
-    {
-        return reference.into();
-    }
-    let mut parts: Vec<&str> = base.split('/').collect();
-    parts.pop();
-    if reference.starts_with('/') {
-        parts.truncate(if base.contains("://") { 3 } else { 0 });
-    }
-    for part in reference
-        .split('/')
-        .filter(|part| !matches!(*part, "" | "."))
-    {
-        if part == ".." && parts.last().is_some_and(|last| *last != "..") {
-            parts.pop();
-        } else {
-            parts.push(part);
-        }
-    }
-    parts.join("/")
-}
-
-/// Decodes one segment of a JSON pointer in a URI fragment.
-fn unescape(segment: &str) -> String {
-    let decoded = percent_encoding::percent_decode_str(segment).decode_utf8_lossy();
-    decoded.replace("~1", "/").replace("~0", "~")
-}
-
-/// Identifies a value by its place in the documents, which do not move while they are loaded.
-fn address(json: &Json) -> usize {
-    std::ptr::from_ref(json).addr()
+        Ok(target)
+    };
+    (0..nodes.len()).map(follow).collect()
 }
 
 fn wrong(key: &str, what: &str) -> Error {
     invalid(format!("\"{key}\" must be {what}"))
 }
 
-#[derive(Default)]
 struct Loader<'a> {
+    documents: Documents<'a>,
     nodes: Vec<Node>,
     ids: BTreeMap<usize, Id>,
     queue: Vec<(Id, &'a Json)>,
-    /// Documents by reference name, and subschemas by `$id` or anchor.
-    by_uri: BTreeMap<String, &'a Json>,
-    /// The base URI of each object that has a `$ref`.
-    bases: BTreeMap<usize, Rc<str>>,
-    /// The members of the objects that pointers have passed through.
-    members: BTreeMap<usize, BTreeMap<&'a str, &'a Json>>,
-    expanded_bytes: usize,
+    anchors: BTreeMap<usize, BTreeMap<String, Id>>,
 }
 
 /// The memory of a copy of the value.
@@ -182,67 +159,6 @@ fn footprint(value: &Json) -> usize {
 }
 
 impl<'a> Loader<'a> {
-    fn count(&mut self, bytes: usize) -> Result<()> {
-        self.expanded_bytes += bytes;
-        Limit::ExpandedBytes.check(self.expanded_bytes)
-    }
-
-    fn index(&mut self, json: &'a Json, base: &str) -> Result<()> {
-        Limit::NameBytes.check(base.len())?;
-        self.by_uri.entry(base.into()).or_insert(json);
-        self.index_inside(json, &base.into())
-    }
-
-    fn index_inside(&mut self, json: &'a Json, base: &Rc<str>) -> Result<()> {
-        let mut base = base.clone();
-        if let Some(id) = json.text("$id").or(json.text("id")) {
-            let uri = resolve(&base, id);
-            Limit::NameBytes.check(uri.len())?;
-            self.count(2 * uri.len())?;
-            base = uri.split('#').next().unwrap_or_default().into();
-            self.by_uri.entry(uri).or_insert(json);
-        }
-        if let Some(anchor) = json.text("$anchor").or(json.text("$dynamicAnchor")) {
-            self.count(base.len() + anchor.len())?;
-            self.by_uri
-                .entry(format!("{base}#{anchor}"))
-                .or_insert(json);
-        }
-        if reference(json).is_some() {
-            self.bases.insert(address(json), base.clone());
-        }
-        let mut children = json.members().iter().map(|it| &it.1).chain(json.items());
-        children.try_for_each(|child| self.index_inside(child, &base))
-    }
-
-    fn find(&mut self, from: &Json, reference: &str) -> Option<&'a Json> {
-        let base = self.bases.get(&address(from))?;
-        let (document, fragment) = reference.split_once('#').unwrap_or((reference, ""));
-        let is_pointer = fragment.is_empty() || fragment.starts_with('/');
-        let wanted = if is_pointer { document } else { reference };
-        let by_name = || self.by_uri.get(&resolve("", wanted));
-        let mut json = *self.by_uri.get(&resolve(base, wanted)).or_else(by_name)?;
-        for segment in fragment.split('/').skip(1).map(unescape) {
-            json = match json {
-                Json::Array(items) => items.get(segment.parse::<usize>().ok()?)?,
-                _ => {
-                    let index = || {
-                        json.members()
-                            .iter()
-                            .map(|(key, value)| (key.as_str(), value))
-                            .collect()
-                    };
-                    *self
-                        .members
-                        .entry(address(json))
-                        .or_insert_with(index)
-                        .get(segment.as_str())?
-                }
-            };
-        }
-        Some(json)
-    }
-
     fn add(&mut self, node: Node) -> Id {
         self.nodes.push(node);
         self.nodes.len() - 1
@@ -252,7 +168,7 @@ impl<'a> Loader<'a> {
         match json {
             Json::Bool(allows) => return Ok(if *allows { ANYTHING } else { NOTHING }),
             Json::Object(_) => {}
-            _ => return Err(invalid("a schema must be an object or a boolean")),
+            _ => return Err(not_a_schema()),
         }
         let id = *self.ids.entry(address(json)).or_insert(self.nodes.len());
         if id == self.nodes.len() {
@@ -262,29 +178,70 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
-    fn child(&mut self, json: &'a Json, key: &str) -> Result<Option<Id>> {
+    fn child(&mut self, json: Keywords<'a>, key: &str) -> Result<Option<Id>> {
         json.get(key).map(|child| self.node(child)).transpose()
     }
 
-    fn children(&mut self, json: &'a Json, key: &str) -> Result<Vec<Id>> {
+    fn children(&mut self, json: Keywords<'a>, key: &str) -> Result<Vec<Id>> {
         array(json, key)?
             .iter()
             .map(|child| self.node(child))
             .collect()
     }
 
-    fn load(&mut self, json: &'a Json) -> Result<Node> {
-        let mut parts = match reference(json) {
-            Some(uri) => {
-                let target = self.find(json, uri).ok_or_else(|| {
-                    invalid(format!(
-                        "the $ref {uri} is neither in the schema nor among its references"
-                    ))
-                })?;
-                vec![plain(Kind::Reference(self.node(target)?))]
+    /// Loads the dynamic anchors of a resource, because a reference in any other resource can reach them.
+    fn enter(&mut self, resource: usize) -> Result<()> {
+        if !self.anchors.contains_key(&resource) {
+            let mut anchors = BTreeMap::new();
+            for (name, json) in self.documents.dynamic_anchors(resource) {
+                anchors.insert(name.to_owned(), self.node(json)?);
             }
-            None => self.parts(json)?,
-        };
+            self.anchors.insert(resource, anchors);
+        }
+        Ok(())
+    }
+
+    fn references(&mut self, json: Keywords<'a>) -> Result<Vec<Node>> {
+        let mut parts = Vec::new();
+        for keyword in ["$ref", "$dynamicRef", "$recursiveRef"] {
+            let Some(uri) = json.text(keyword) else {
+                continue;
+            };
+            let target = self.documents.find(json.json, uri)?.ok_or_else(|| {
+                invalid(format!(
+                    "the $ref {uri} is neither in the schema nor among its references"
+                ))
+            })?;
+            // A reference is dynamic only if its static target has the anchor.
+            let anchor = match keyword {
+                "$dynamicRef" => target
+                    .text("$dynamicAnchor")
+                    .filter(|it| uri.split('#').nth(1) == Some(it)),
+                "$recursiveRef" => {
+                    (target.get("$recursiveAnchor") == Some(&Json::Bool(true))).then_some("")
+                }
+                _ => None,
+            };
+            parts.push(Node {
+                dynamic_anchor: anchor.map(Into::into),
+                ..plain(Kind::Reference(self.node(target)?))
+            });
+        }
+        Ok(parts)
+    }
+
+    fn load(&mut self, object: &'a Json) -> Result<Node> {
+        let (resource, json) = self.documents.scope(object);
+        self.enter(resource)?;
+        let mut parts = self.references(json)?;
+        let mut unevaluated = [None; 2];
+        if parts.is_empty() || json.dialect.has_siblings() {
+            parts.extend(self.parts(json)?);
+            unevaluated = [
+                self.child(json, "unevaluatedProperties")?,
+                self.child(json, "unevaluatedItems")?,
+            ];
+        }
         let node = if parts.len() > 1 {
             plain(Kind::Combined(
                 Criterion::All,
@@ -294,16 +251,19 @@ impl<'a> Loader<'a> {
             parts.pop().unwrap_or_default()
         };
         Ok(Node {
+            resource: Some(resource),
+            unevaluated_properties: unevaluated[0],
+            unevaluated_items: unevaluated[1],
             has_default: json.get("default").is_some(),
             is_connect_bytes: json.text("connect.type") == Some("bytes"),
             ..node
         })
     }
 
-    fn parts(&mut self, json: &'a Json) -> Result<Vec<Node>> {
+    fn parts(&mut self, json: Keywords<'a>) -> Result<Vec<Node>> {
         // A `$ref` can point into a constant, so one value can be copied once for each level around it.
         let constants = json.get("enum").into_iter().chain(json.get("const"));
-        self.count(constants.map(footprint).sum())?;
+        self.documents.count(constants.map(footprint).sum())?;
         let mut kinds = Vec::new();
         if json.get("enum").is_some() {
             kinds.push(Kind::Enum(
@@ -345,7 +305,7 @@ impl<'a> Loader<'a> {
         Ok(parts)
     }
 
-    fn alternatives(&mut self, json: &'a Json, key: &str) -> Result<Vec<Id>> {
+    fn alternatives(&mut self, json: Keywords<'a>, key: &str) -> Result<Vec<Id>> {
         let mut seen = BTreeSet::new();
         // A repeated branch of `oneOf` changes its meaning, but a repeated branch of the other keywords does not.
         let distinct = array(json, key)?
@@ -354,7 +314,7 @@ impl<'a> Loader<'a> {
         distinct.map(|child| self.node(child)).collect()
     }
 
-    fn declared_type(&mut self, json: &'a Json, declared: &Json) -> Result<Kind> {
+    fn declared_type(&mut self, json: Keywords<'a>, declared: &Json) -> Result<Kind> {
         let Json::Array(_) = declared else {
             return self.typed(
                 json,
@@ -371,7 +331,7 @@ impl<'a> Loader<'a> {
         Ok(Kind::Combined(Criterion::Any, branches))
     }
 
-    fn typed(&mut self, json: &'a Json, name: &str) -> Result<Kind> {
+    fn typed(&mut self, json: Keywords<'a>, name: &str) -> Result<Kind> {
         Ok(match name {
             "null" => Kind::Null,
             "boolean" => Kind::Boolean,
@@ -391,14 +351,15 @@ impl<'a> Loader<'a> {
         })
     }
 
-    fn rest(&mut self, json: &'a Json, additional: &str, unevaluated: &str) -> Result<Rest> {
+    fn rest(&mut self, json: Keywords<'a>, additional: &str, unevaluated: &str) -> Result<Rest> {
         Ok(Rest {
+            is_declared: json.get(additional).is_some(),
             additional: self.child(json, additional)?.filter(|id| *id != ANYTHING),
             unevaluated: self.child(json, unevaluated)?.filter(|id| *id != ANYTHING),
         })
     }
 
-    fn object(&mut self, json: &'a Json) -> Result<Object> {
+    fn object(&mut self, json: Keywords<'a>) -> Result<Object> {
         let mut object = Object {
             rest: self.rest(json, "additionalProperties", "unevaluatedProperties")?,
             required: json
@@ -434,7 +395,7 @@ impl<'a> Loader<'a> {
         Ok(object)
     }
 
-    fn array(&mut self, json: &'a Json) -> Result<Array> {
+    fn array(&mut self, json: Keywords<'a>) -> Result<Array> {
         let (items, tuple, additional) = match (json.get("prefixItems"), json.get("items")) {
             (Some(_), _) => (None, self.children(json, "prefixItems")?, "items"),
             (None, Some(Json::Array(_))) => {
@@ -442,7 +403,10 @@ impl<'a> Loader<'a> {
             }
             _ => (self.child(json, "items")?, Vec::new(), "additionalItems"),
         };
+        let is_tuple = additional == "items" || matches!(json.get("items"), Some(Json::Array(_)));
         Ok(Array {
+            is_tuple,
+            evaluates_contained: json.dialect.draft != Some(Draft::V2019),
             items,
             tuple,
             rest: self.rest(json, additional, "unevaluatedItems")?,
@@ -461,20 +425,14 @@ fn plain(kind: Kind) -> Node {
     }
 }
 
-fn reference(json: &Json) -> Option<&str> {
-    ["$ref", "$dynamicRef", "$recursiveRef"]
-        .into_iter()
-        .find_map(|key| json.text(key))
-}
-
-fn array<'a>(json: &'a Json, key: &str) -> Result<&'a [Json]> {
+fn array<'a>(json: Keywords<'a>, key: &str) -> Result<&'a [Json]> {
     match json.get(key) {
         Some(Json::Array(items)) => Ok(items),
         _ => Err(wrong(key, "an array")),
     }
 }
 
-fn members<'a>(json: &'a Json, key: &str) -> Result<&'a [(String, Json)]> {
+fn members<'a>(json: Keywords<'a>, key: &str) -> Result<&'a [(String, Json)]> {
     match json.get(key) {
         Some(Json::Object(members)) => Ok(members),
         None => Ok(&[]),
@@ -493,20 +451,20 @@ fn names(list: &Json, key: &str) -> Result<BTreeSet<String>> {
         .ok_or_else(|| wrong(key, "an array of strings"))
 }
 
-fn number(json: &Json, key: &str) -> Result<Option<f64>> {
+fn number(json: Keywords, key: &str) -> Result<Option<f64>> {
     json.get(key)
         .map(|it| it.number().ok_or_else(|| wrong(key, "a number")))
         .transpose()
 }
 
-fn bounds(json: &Json, min: &str, max: &str) -> Result<Bounds> {
+fn bounds(json: Keywords, min: &str, max: &str) -> Result<Bounds> {
     Ok(Bounds {
         min: number(json, min)?,
         max: number(json, max)?,
     })
 }
 
-fn numeric(json: &Json, is_integer: bool) -> Result<Number> {
+fn numeric(json: Keywords, is_integer: bool) -> Result<Number> {
     let inclusive = bounds(json, "minimum", "maximum")?;
     // In draft 4, the exclusive keywords are flags on the inclusive ones.
     let exclusive = |key, inclusive: Option<f64>| match json.get(key) {

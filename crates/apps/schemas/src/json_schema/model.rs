@@ -1,11 +1,8 @@
 //! A loaded JSON Schema. Nodes are in a table and refer to each other by index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
 
-use regex_lite::{Regex, RegexBuilder};
-
-use crate::error::{Budget, Result, invalid};
+use super::pattern::Pattern;
 use crate::json::Json;
 
 pub type Id = usize;
@@ -17,16 +14,21 @@ pub const NOTHING: Id = 1;
 pub struct JsonSchema {
     pub nodes: Vec<Node>,
     pub root: Id,
+    /// For each node, the end of its chain of references.
+    pub targets: Vec<Id>,
+    /// For each resource, its dynamic anchors. `$recursiveAnchor` has the empty name.
+    pub dynamic_anchors: BTreeMap<usize, BTreeMap<String, Id>>,
+    /// Whether validation must track which properties and items it has evaluated.
+    pub has_unevaluated: bool,
+    /// The properties that the root declares itself.
+    pub fields: BTreeSet<String>,
     pub text: String,
 }
 
 impl JsonSchema {
-    /// Follows references. The loader shortens every chain to one step.
+    /// Follows references to their static targets.
     pub fn target(&self, id: Id) -> Id {
-        match self.nodes[id].kind {
-            Kind::Reference(target) => target,
-            _ => id,
-        }
+        self.targets[id]
     }
 
     pub fn kind(&self, id: Id) -> &Kind {
@@ -46,6 +48,13 @@ pub struct Node {
     pub is_inferred: bool,
     /// Kafka Connect marks binary values, whose JSON type can change.
     pub is_connect_bytes: bool,
+    /// The document or identified subschema that contains the node. The parts of a node have none.
+    pub resource: Option<usize>,
+    /// For a reference: the outermost resource with this anchor overrides its target.
+    pub dynamic_anchor: Option<String>,
+    /// These apply after all parts of the node.
+    pub unevaluated_properties: Option<Id>,
+    pub unevaluated_items: Option<Id>,
 }
 
 /// A schema that uses keywords of several kinds becomes an `allOf` of one node for each kind.
@@ -147,17 +156,23 @@ pub struct Object {
 pub struct Array {
     pub items: Option<Id>,
     pub tuple: Vec<Id>,
+    /// `additionalItems` has no effect without a tuple, which can be empty.
+    pub is_tuple: bool,
     pub rest: Rest,
     pub size: Bounds,
     pub is_unique: bool,
     pub contains: Option<Id>,
     pub contained: Bounds,
+    /// Whether `unevaluatedItems` skips the items that match `contains`.
+    pub evaluates_contained: bool,
 }
 
 /// The schemas for the properties or items that have no schema of their own.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Rest {
     pub additional: Option<Id>,
+    /// Whether the keyword for `additional` is present, even if it allows anything.
+    pub is_declared: bool,
     pub unevaluated: Option<Id>,
 }
 
@@ -166,46 +181,11 @@ impl Rest {
     pub fn schema(self) -> Option<Id> {
         self.additional.or(self.unevaluated)
     }
-}
 
-/// A regular expression that is compiled on first use. Schemas can use syntax that `regex-lite` lacks, such as
-/// look-ahead, and most operations only compare the source.
-#[derive(Debug)]
-pub struct Pattern {
-    pub source: String,
-    compiled: OnceLock<Option<Regex>>,
-}
-
-impl Pattern {
-    pub fn new(source: &str) -> Pattern {
-        Pattern {
-            source: source.into(),
-            compiled: OnceLock::new(),
-        }
-    }
-
-    pub fn matches(&self, text: &str, budget: &mut Budget) -> Result<bool> {
-        // Counted repetitions make the compiled form much larger than the source.
-        let size = if self.source.contains('{') { 512 } else { 0 } + self.source.len();
-        budget.spend(size * (text.len() + 64) / 64)?;
-        if self.compiled.get().is_none() {
-            // The compiled form stays in memory.
-            budget.spend(16 * size)?;
-        }
-        let compile = || {
-            RegexBuilder::new(&self.source)
-                .size_limit(256 << 10)
-                .build()
-                .ok()
-        };
-        let regex = self.compiled.get_or_init(compile).as_ref();
-        let regex = regex.ok_or_else(|| {
-            invalid(format!(
-                "the pattern {} is invalid, too large or not supported",
-                self.source
-            ))
-        })?;
-        Ok(regex.is_match(text))
+    /// The schema of the keyword for `additional`, if that is present.
+    pub fn declared(self) -> Option<Id> {
+        self.is_declared
+            .then(|| self.additional.unwrap_or(ANYTHING))
     }
 }
 

@@ -52,6 +52,10 @@ const FILES: &[(&str, &[&str], &str)] = &[
     ("google/type/timeofday.proto", &[], "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
 ];
 
+pub fn paths() -> impl Iterator<Item = &'static str> {
+    FILES.iter().map(|file| file.0)
+}
+
 pub fn text(path: &str) -> Option<String> {
     // Confluent's Python, Go and JavaScript clients ship the same files under `confluent/types`.
     let path = path.replace("confluent/types/", "confluent/type/");

@@ -5,11 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, Syntax};
 
 use super::model::Protobuf;
+use super::repair::declared_name;
 use crate::error::{Budget, Result};
 use crate::format::Findings;
 
 pub fn compare(reader: &Protobuf, writer: &Protobuf, budget: &mut Budget) -> Result<Findings> {
-    let (reader, writer) = (&reader.descriptor, &writer.descriptor);
+    let (mut own, mut other) = (reader.effective_file(), writer.effective_file());
+    // Confluent's rules apply unless both files stand for their imports, in which case they would compare nothing.
+    if own == reader.descriptor || other == writer.descriptor {
+        (own, other) = (reader.descriptor.clone(), writer.descriptor.clone());
+    }
+    let (reader, writer) = (own, other);
     let mut checker = Checker {
         found: Findings::default(),
         pending: Vec::new(),
@@ -44,7 +50,7 @@ fn local_name(message: &MessageDescriptor) -> &str {
     message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
-fn oneof_of(field: &FieldDescriptor) -> Option<String> {
+pub fn oneof_of(field: &FieldDescriptor) -> Option<String> {
     let is_declared = !field.field_descriptor_proto().proto3_optional();
     field
         .containing_oneof()
@@ -115,7 +121,7 @@ impl Checker {
         self.found.add(
             kind,
             &path,
-            format!("the field '{}' {problem}", field.name()),
+            format!("the field '{}' {problem}", declared_name(field.name())),
         );
     }
 

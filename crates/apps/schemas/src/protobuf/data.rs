@@ -22,7 +22,7 @@ pub fn decode(schema: &Protobuf, mut payload: &[u8]) -> Result<String> {
         read_size(&mut payload)?
     };
     let mut descriptor = schema
-        .descriptor
+        .effective_file()
         .messages()
         .nth(first)
         .ok_or_else(missing)?;
@@ -114,7 +114,7 @@ impl Write for Bounded {
 }
 
 pub fn encode(schema: &Protobuf, json: &str, name: Option<&str>) -> Result<Vec<u8>> {
-    let file = &schema.descriptor;
+    let file = &schema.effective_file();
     let named = |name: &str| {
         file.parent_pool()
             .get_message_by_name(name)

@@ -10,6 +10,8 @@ pub struct Lexer<'a> {
     rest: &'a str,
     /// The number of option values so far. Each is printed on a line of its own, with indentation.
     pub constants: usize,
+    /// Whether a carriage return is ordinary text in a `//` comment, as it is for protoc.
+    ignores_returns: bool,
 }
 
 fn is_word(c: char) -> bool {
@@ -23,8 +25,13 @@ pub fn is_identifier(word: &str) -> bool {
 
 impl<'a> Lexer<'a> {
     pub fn new(text: &'a str) -> Lexer<'a> {
+        Lexer::with_line_ends(text, false)
+    }
+
+    pub fn with_line_ends(text: &'a str, ignores_returns: bool) -> Lexer<'a> {
         let mut lexer = Lexer {
             text,
+            ignores_returns,
             constants: 0,
             rest: text.trim_start_matches('\u{feff}'),
         };
@@ -34,7 +41,10 @@ impl<'a> Lexer<'a> {
 
     fn advance(&mut self, bytes: usize) {
         self.rest = self.rest[bytes..].trim_start();
-        while let Some(length) = comment_length(self.rest) {
+        while let Some(mut length) = comment_length(self.rest) {
+            if self.ignores_returns && self.rest.starts_with("//") {
+                length = self.rest.find('\n').unwrap_or(self.rest.len());
+            }
             self.rest = self.rest[length..].trim_start();
         }
     }
@@ -44,9 +54,8 @@ impl<'a> Lexer<'a> {
     }
 
     pub fn expected(&self, what: &str) -> Error {
-        let line = 1 + self.text[..self.text.len() - self.rest.len()]
-            .matches('\n')
-            .count();
+        let read = &self.text[..self.text.len() - self.rest.len()];
+        let line = 1 + read.matches('\n').count().max(read.matches('\r').count());
         invalid(format!("syntax error in line {line}: expected {what}"))
     }
 
@@ -93,14 +102,28 @@ impl<'a> Lexer<'a> {
         self.word_if("a name", is_identifier)
     }
 
+    /// Joins the words around dots, because white space and comments can separate them.
+    pub fn dotted(&mut self) -> Result<String> {
+        let mut name = String::new();
+        while self.rest.starts_with(is_word)
+            && (name.is_empty() || name.ends_with('.') || self.rest.starts_with('.'))
+        {
+            name += &self.word()?;
+            Limit::NameBytes.check(name.len())?;
+        }
+        Ok(name)
+    }
+
     /// A dotted name, which can start with a dot.
     pub fn path(&mut self) -> Result<String> {
-        self.word_if("a name", |word| {
-            word.strip_prefix('.')
-                .unwrap_or(word)
-                .split('.')
-                .all(is_identifier)
-        })
+        let start = self.rest;
+        let name = self.dotted()?;
+        let mut parts = name.strip_prefix('.').unwrap_or(&name).split('.');
+        if !parts.all(is_identifier) {
+            self.rest = start;
+            return Err(self.expected("a name"));
+        }
+        Ok(name)
     }
 
     pub fn integer(&mut self) -> Result<i32> {

@@ -77,6 +77,15 @@ pub fn file(proto: &DynamicMessage) -> Result<File> {
     Ok(file)
 }
 
+/// A descriptor's group becomes a message field, whose encoding differs.
+pub fn has_groups(proto: &DynamicMessage) -> bool {
+    let fields = ["message_type", "nested_type", "field", "extension"];
+    number(proto, "type") == Some(Type::Group.into())
+        || fields
+            .iter()
+            .any(|field| children(proto, field).any(|it| has_groups(&it)))
+}
+
 fn types(proto: &DynamicMessage, messages: &str, is_proto3: bool, depth: usize) -> Result<Types> {
     Limit::DeclarationDepth.check(depth)?;
     let mut extends: Vec<Block> = Vec::new();
@@ -142,11 +151,6 @@ fn message(proto: &DynamicMessage, is_proto3: bool, depth: usize) -> Result<Mess
 
 fn field(proto: &DynamicMessage, is_proto3: bool) -> Result<Field> {
     let kind = number(proto, "type").and_then(|it| Type::try_from(it).ok());
-    if kind == Some(Type::Group) {
-        return Err(invalid(
-            "a descriptor cannot contain groups; send the schema as text",
-        ));
-    }
     let label = match number(proto, "label").and_then(|it| Label::try_from(it).ok()) {
         Some(Label::Repeated) => Some("repeated"),
         _ if is_proto3 && !flag(proto, "proto3_optional") => None,

@@ -18,7 +18,7 @@ use super::syntax::{
 };
 use crate::error::{Limit, Result, invalid};
 
-/// `declarations` is the running count for a schema and all of its imports.
+/// The result has no imports. `declarations` is the running count for a schema and all of its imports.
 pub fn file(name: &str, file: &File, declarations: &mut usize) -> Result<FileDescriptorProto> {
     let mut lowering = Lowering {
         is_proto3: file.is_proto3(),
@@ -29,14 +29,9 @@ pub fn file(name: &str, file: &File, declarations: &mut usize) -> Result<FileDes
     for service in &file.services {
         lowering.declare(file.scope(), 1 + service.methods.len())?;
     }
-    let private = file.imports.len();
     Ok(FileDescriptorProto {
         name: Some(name.into()),
         package: file.package.clone(),
-        dependency: [&file.imports[..], &file.public_imports[..]].concat(),
-        public_dependency: (private..private + file.public_imports.len())
-            .map(|it| it as i32)
-            .collect(),
         message_type: top.nested_type,
         enum_type: top.enum_type,
         extension: top.extension,

@@ -6,17 +6,21 @@
 
 mod builtin;
 mod compatibility;
+mod confluent;
 mod data;
 mod lexer;
 mod lift;
+mod link;
 mod lower;
 mod model;
 mod names;
+mod normalize;
 mod options;
 mod parse;
 mod print;
+mod repair;
 mod syntax;
 
 pub use compatibility::compare;
 pub use data::{decode, encode};
-pub use model::{Protobuf, parse};
+pub use model::{Protobuf, parse, unlinked_text};

@@ -1,7 +1,7 @@
 //! Protobuf's scoping rules.
 
 use prost_reflect::prost_types::field_descriptor_proto::Type;
-use prost_reflect::{DescriptorPool, ExtensionDescriptor};
+use prost_reflect::{DescriptorPool, ExtensionDescriptor, FileDescriptor};
 
 pub fn join(scope: &str, name: &str) -> String {
     if scope.is_empty() {
@@ -12,7 +12,7 @@ pub fn join(scope: &str, name: &str) -> String {
 }
 
 /// Looks `name` up in `scope`, and then in each enclosing scope.
-fn search<T>(mut scope: &str, name: &str, find: impl Fn(&str) -> Option<T>) -> Option<T> {
+pub fn search<T>(mut scope: &str, name: &str, find: impl Fn(&str) -> Option<T>) -> Option<T> {
     if let Some(full) = name.strip_prefix('.') {
         return find(full);
     }
@@ -31,10 +31,41 @@ pub fn full_type(pool: &DescriptorPool, scope: &str, name: &str) -> Option<Strin
         return None;
     }
     search(scope, name, |full| {
-        let exists =
-            pool.get_message_by_name(full).is_some() || pool.get_enum_by_name(full).is_some();
-        exists.then(|| format!(".{full}"))
+        file_of(pool, full).map(|_| format!(".{full}"))
     })
+}
+
+/// The file that declares a message or an enum.
+pub fn file_of(pool: &DescriptorPool, full_name: &str) -> Option<FileDescriptor> {
+    let message = pool
+        .get_message_by_name(full_name)
+        .map(|it| it.parent_file());
+    message.or_else(|| Some(pool.get_enum_by_name(full_name)?.parent_file()))
+}
+
+/// Whether protoc would resolve the first part of a full name to something inside `scope`, unless a dot precedes it.
+pub fn is_shadowed(pool: &DescriptorPool, scope: &str, full_name: &str) -> bool {
+    let (first, rest) = full_name.split_once('.').unwrap_or((full_name, ""));
+    let is_package = |name: &str| {
+        let mut rests = pool
+            .files()
+            .filter_map(|it| Some(it.package_name().strip_prefix(name)?.chars().next()));
+        rests.any(|next| matches!(next, None | Some('.')))
+    };
+    let is_field = |name: &str| {
+        let message = name
+            .rsplit_once('.')
+            .and_then(|it| pool.get_message_by_name(it.0));
+        message.is_some_and(|it| it.get_field_by_name(first).is_some())
+            || pool.get_extension_by_name(name).is_some()
+    };
+    let shadows = |name: &str| {
+        name != first
+            && (file_of(pool, name).is_some()
+                || is_package(name)
+                || (rest.is_empty() && is_field(name)))
+    };
+    search(scope, first, |name| shadows(name).then_some(())).is_some()
 }
 
 pub fn extension(pool: &DescriptorPool, scope: &str, name: &str) -> Option<ExtensionDescriptor> {

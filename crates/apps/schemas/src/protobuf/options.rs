@@ -117,10 +117,6 @@ fn write_types(proto: &mut DynamicMessage, messages: &str, types: &Types, outer:
         }
         write_types(proto, "nested_type", &message.types, scope);
     }
-    // Generated map entries and groups follow the declared messages.
-    for generated in children(proto, messages).skip(types.messages.len()) {
-        children(generated, "field").for_each(|field| field.clear_field_by_name("json_name"));
-    }
     for (proto, parsed) in children(proto, "enum_type").zip(&types.enums) {
         write(proto, &parsed.options, outer);
         for (proto, value) in children(proto, "value").zip(&parsed.values) {

@@ -2,15 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use super::lexer::Lexer;
+use super::lexer::{Lexer, is_identifier};
 use super::syntax::{
     Block, Constant, Enum, FIELD_NUMBER_MAX, Field, File, Message, Method, Opt, Range, Ranges,
     Service, Types,
 };
 use crate::error::{Limit, Result, invalid};
 
+/// A carriage return ends a line. If that makes a file with line feeds invalid, it is read as protoc reads it.
 pub fn file(text: &str) -> Result<File> {
-    let lexer = &mut Lexer::new(text);
+    declarations(&mut Lexer::new(text)).or_else(|error| {
+        if text.contains('\r') && text.trim_end().contains('\n') {
+            declarations(&mut Lexer::with_line_ends(text, true)).map_err(|_| error)
+        } else {
+            Err(error)
+        }
+    })
+}
+
+fn declarations(lexer: &mut Lexer) -> Result<File> {
     let mut file = File::default();
     if lexer.eat("syntax") {
         lexer.expect("=")?;
@@ -249,9 +259,7 @@ fn option(lexer: &mut Lexer) -> Result<Opt> {
     let mut path = Vec::new();
     if is_custom {
         lexer.expect(")")?;
-        if lexer.peek().starts_with('.') {
-            path = lexer.path()?.split('.').skip(1).map(String::from).collect();
-        }
+        path = option_path(lexer)?;
     }
     lexer.expect("=")?;
     let value = constant(lexer, path.len())?;
@@ -263,6 +271,25 @@ fn option(lexer: &mut Lexer) -> Result<Opt> {
     })
 }
 
+/// Reads the fields after an option's name, such as `.string.(my.rule)`. An extension is returned in brackets.
+fn option_path(lexer: &mut Lexer) -> Result<Vec<String>> {
+    let mut path = Vec::new();
+    while lexer.peek().starts_with('.') {
+        for part in lexer.dotted()?.split('.').skip(1) {
+            if is_identifier(part) {
+                path.push(part.into());
+            } else if part.is_empty() && lexer.eat("(") {
+                path.push(format!("[{}]", lexer.path()?));
+                lexer.expect(")")?;
+            } else {
+                return Err(lexer.expected("a name"));
+            }
+        }
+        Limit::DeclarationDepth.check(path.len())?;
+    }
+    Ok(path)
+}
+
 fn constant(lexer: &mut Lexer, depth: usize) -> Result<Constant> {
     Limit::DeclarationDepth.check(depth)?;
     lexer.constants += 1;
@@ -270,7 +297,9 @@ fn constant(lexer: &mut Lexer, depth: usize) -> Result<Constant> {
     if lexer.at_string() {
         lexer.string().map(Constant::Text)
     } else if lexer.eat("{") {
-        message_constant(lexer, depth)
+        message_constant(lexer, "}", depth)
+    } else if lexer.eat("<") {
+        message_constant(lexer, ">", depth)
     } else if lexer.eat("[") {
         let mut items = Vec::new();
         while !lexer.eat("]") {
@@ -283,13 +312,17 @@ fn constant(lexer: &mut Lexer, depth: usize) -> Result<Constant> {
     }
 }
 
-fn message_constant(lexer: &mut Lexer, depth: usize) -> Result<Constant> {
+fn message_constant(lexer: &mut Lexer, end: &str, depth: usize) -> Result<Constant> {
     let mut members: Vec<(String, Constant)> = Vec::new();
     let mut positions = BTreeMap::new();
-    while !lexer.eat("}") {
+    while !lexer.eat(end) {
         let is_extension = lexer.eat("[");
         let mut key = lexer.path()?;
         if is_extension {
+            // The content of an `Any` is named by its type URL.
+            if lexer.eat("/") {
+                key = format!("{key}/{}", lexer.path()?);
+            }
             lexer.expect("]")?;
             key = format!("[{key}]");
         }

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use prost_reflect::DescriptorPool;
-
 use super::lexer::quote;
 use super::names::{self, join};
-use super::parse::append;
+use super::normalize::{Normalizer, Style};
 use super::syntax::{
     Block, Constant, Enum, FIELD_NUMBER_MAX, Field, File, Message, Method, Opt, Range, Ranges,
-    Service, Types, integer, option,
+    Service, Types, option,
 };
 
 #[derive(Clone, Copy, Default)]
 pub struct Printer<'a> {
-    /// If present, the output is normalized: declarations are sorted, and names are resolved in this pool.
-    pub normalize: Option<&'a DescriptorPool>,
+    /// If present, the output is normalized: declarations are sorted, and names are resolved.
+    pub normalize: Option<Normalizer<'a>>,
     pub omit_extensions: bool,
 }
 
@@ -100,7 +98,7 @@ impl Printer<'_> {
 
     fn type_name(self, name: &str, scope: &str) -> String {
         self.normalize
-            .and_then(|pool| names::full_type(pool, scope, name))
+            .and_then(|it| names::full_type(it.pool, scope, name))
             .unwrap_or_else(|| name.into())
     }
 
@@ -215,6 +213,7 @@ impl Printer<'_> {
     fn as_map(self, kind: &str) -> Option<String> {
         let entry = self
             .normalize?
+            .pool
             .get_message_by_name(kind.strip_prefix('.')?)
             .filter(|it| it.is_map_entry())?;
         let part = |number| {
@@ -233,7 +232,13 @@ impl Printer<'_> {
     fn enumeration(self, parsed: &Enum, scope: &str) -> String {
         let mut body = self.ranges("reserved", &parsed.reserved, scope)
             + &self.statements(&parsed.options, scope);
-        for (name, number, options) in self.sorted(&parsed.values, |it| (it.1, &it.0)) {
+        // The first value is the default, and the first of several aliases is the name that is printed.
+        let is_exact = self.normalize.is_some_and(|it| it.style == Style::Exact);
+        let is_default = |name: &String| is_exact && *name == parsed.values[0].0;
+        let values = self.sorted(&parsed.values, |it| {
+            (!is_default(&it.0), it.1, (!is_exact).then_some(&it.0))
+        });
+        for (name, number, options) in values {
             body += &format!("{name} = {number}{};\n", self.trailing(options, scope));
         }
         braces(&format!("enum {}", parsed.name), &[body])
@@ -321,8 +326,8 @@ impl Printer<'_> {
         let is_shown =
             |it: &&Opt| !self.omit_extensions || !it.is_custom || it.name.starts_with("confluent.");
         let mut options: Vec<Opt> = options.iter().filter(is_shown).cloned().collect();
-        if let Some(pool) = self.normalize {
-            options = merge_options(options, pool, scope);
+        if let Some(normalizer) = self.normalize {
+            options = normalizer.options(options, scope);
         }
         let print = |it: &Opt| {
             let name = if it.is_custom {
@@ -331,6 +336,7 @@ impl Printer<'_> {
                 it.name.clone()
             };
             let path: String = it.path.iter().flat_map(|part| [".", part]).collect();
+            let path = path.replace('[', "(").replace(']', ")");
             let value = match &it.value {
                 Constant::List(items) => brackets(&self.constants(items)),
                 value => self.constant(value),
@@ -348,10 +354,10 @@ impl Printer<'_> {
         let normalize = self.normalize.is_some();
         match constant {
             Constant::Text(text) => quote(text),
-            Constant::Word(word) if normalize => {
-                normalized_number(word).unwrap_or_else(|| word.clone())
+            Constant::Word(word) => {
+                let number = self.normalize.and_then(|it| it.number(word));
+                number.unwrap_or_else(|| word.clone())
             }
-            Constant::Word(word) => word.clone(),
             Constant::List(items) if normalize && items.len() == 1 => self.constant(&items[0]),
             Constant::List(items) => lines('[', &self.constants(items), ']'),
             Constant::Message(members) => {
@@ -366,75 +372,4 @@ impl Printer<'_> {
             }
         }
     }
-}
-
-/// Unlike Confluent's registry, does not round to three decimal places, which would change a default value.
-fn normalized_number(word: &str) -> Option<String> {
-    let float = || {
-        word.parse::<f64>()
-            .ok()
-            .filter(|it| it.is_finite())
-            .map(|it| it.to_string())
-    };
-    integer::<i128>(word)
-        .map(|it| it.to_string())
-        .or_else(float)
-}
-
-/// Gives custom options their full names, sorts the options, and merges the statements that set parts of one option.
-fn merge_options(mut options: Vec<Opt>, pool: &DescriptorPool, scope: &str) -> Vec<Opt> {
-    for option in options.iter_mut().filter(|it| it.is_custom) {
-        if let Some(extension) = names::extension(pool, scope, &option.name) {
-            option.name = extension.full_name().into();
-            option.value = option.nested_value();
-            option.path.clear();
-        }
-    }
-    options.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut merged = Vec::new();
-    for parts in options.chunk_by(|a, b| a.name == b.name && a.is_custom == b.is_custom) {
-        let first = &parts[0];
-        if first.is_custom
-            && pool
-                .get_extension_by_name(&first.name)
-                .is_some_and(|it| !it.is_list())
-        {
-            let value = merge_constants(parts.iter().map(|it| it.value.clone()).collect());
-            merged.push(Opt {
-                value,
-                ..first.clone()
-            });
-        } else {
-            merged.extend_from_slice(parts);
-        }
-    }
-    merged
-}
-
-fn merge_constants(parts: Vec<Constant>) -> Constant {
-    if !parts
-        .iter()
-        .all(|part| matches!(part, Constant::Message(_)))
-    {
-        let joined = parts.into_iter().reduce(|mut all, part| {
-            append(&mut all, part);
-            all
-        });
-        return joined.unwrap_or(Constant::List(Vec::new()));
-    }
-    let mut by_key: BTreeMap<String, Vec<Constant>> = BTreeMap::new();
-    for part in parts {
-        let Constant::Message(members) = part else {
-            continue;
-        };
-        for (key, value) in members {
-            by_key.entry(key).or_default().push(value);
-        }
-    }
-    Constant::Message(
-        by_key
-            .into_iter()
-            .map(|(key, parts)| (key, merge_constants(parts)))
-            .collect(),
-    )
 }

@@ -21,6 +21,10 @@ impl File {
     pub fn scope(&self) -> &str {
         self.package.as_deref().unwrap_or_default()
     }
+
+    pub fn all_imports(&self) -> impl Iterator<Item = &String> {
+        self.imports.iter().chain(&self.public_imports)
+    }
 }
 
 /// The declarations that both a file and a message can contain.
@@ -107,6 +111,7 @@ pub struct Method {
 pub struct Opt {
     pub name: String,
     pub is_custom: bool,
+    /// The names of fields, and of extensions in brackets.
     pub path: Vec<String>,
     pub value: Constant,
 }
@@ -128,7 +133,7 @@ impl Opt {
     }
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Constant {
     Text(String),
     /// A number, a boolean or the name of an enum value.

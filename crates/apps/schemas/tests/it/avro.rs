@@ -169,3 +169,17 @@ fn a_type_can_be_defined_again_only_identically() {
     );
     assert!(Schema::parse(Avro, &fixed(2), &shared).is_err());
 }
+
+#[test]
+fn the_type_of_an_object_can_be_a_name() {
+    let text = |kind| {
+        format!(
+            r#"{{"type":"record","name":"a.R","fields":[{{"name":"f","type":["null",{kind}]}}]}}"#
+        )
+    };
+    assert_eq!(
+        parse(Avro, &text(r#"{"type":"R"}"#)).text(),
+        parse(Avro, &text(r#""R""#)).text()
+    );
+    assert!(Schema::parse(Avro, &text(r#"{"type":"Other"}"#), &[]).is_err());
+}

@@ -132,9 +132,46 @@ fn cycles_and_large_comparisons_hit_a_limit() {
     let endless = parse(Json, r##"{"allOf":[{"$ref":"#"}]}"##);
     assert_eq!(endless.encode("1", None), Err(Error::Limit(Limit::Depth)));
     let check = |schema: Schema| schema.check_reads(&schema, &mut Budget::for_compatibility());
-    let deep = r#"{"properties":{"a":"#.repeat(99) + r#"{"type":["null"]}"# + &"}}".repeat(99);
-    assert_eq!(check(parse(Json, &deep)), Err(Error::Limit(Limit::Depth)));
     let branches: Vec<String> = (0..2000).map(|it| format!(r#"{{"const":{it}}}"#)).collect();
     let wide = parse(Json, &format!(r#"{{"oneOf":[{}]}}"#, branches.join(",")));
     assert_eq!(check(wide), Err(Error::Limit(Limit::CompatibilitySteps)));
+}
+
+#[test]
+fn a_long_chain_of_definitions_is_compared_to_its_end() {
+    let chain = |count: usize, last: &str| {
+        let definition = |it: usize| {
+            let (kind, next) = (
+                if it + 1 == count { last } else { "integer" },
+                (it + 1) % count,
+            );
+            let next = format!(r##"{{"items":{{"$ref":"#/definitions/E{next}"}}}}"##);
+            format!(r#""E{it}":{{"properties":{{"id":{{"type":"{kind}"}},"next":{next}}}}}"#)
+        };
+        let all: Vec<String> = (0..count).map(definition).collect();
+        parse(
+            Json,
+            &format!(
+                r##"{{"$ref":"#/definitions/E0","definitions":{{{}}}}}"##,
+                all.join(",")
+            ),
+        )
+    };
+    for count in [60, 500] {
+        let (narrow, wide) = (chain(count, "integer"), chain(count, "number"));
+        assert_eq!(reasons(&wide, &narrow), "");
+        assert!(reasons(&narrow, &wide).starts_with("TYPE_NARROWED #/properties/next/items"));
+    }
+}
+
+#[test]
+fn many_reasons_of_one_kind_do_not_hide_another_kind() {
+    let added: String = (0..40)
+        .map(|it| format!(r#""a{it}":{{"type":"null"}},"#))
+        .collect();
+    let new = parse(
+        Json,
+        &format!(r#"{{"properties":{{{added}"z":{{}}}},"minProperties":1}}"#),
+    );
+    assert!(reasons(&new, &parse(Json, r#"{"type":"object"}"#)).contains("MIN_PROPERTIES_ADDED"));
 }

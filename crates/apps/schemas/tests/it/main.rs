@@ -1,11 +1,15 @@
 //! Tests of the public API.
 
 mod avro;
+mod drafts;
 mod evolution;
 mod json_schema;
 mod logical_types;
 mod mutations;
+mod normalization;
+mod patterns;
 mod protobuf;
+mod protobuf_tolerance;
 
 use milena_schemas::{Budget, Format, Schema};
 
