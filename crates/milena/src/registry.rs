@@ -98,6 +98,7 @@ pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<R
             has_acls,
         }),
     )
+    .inspect(|registry| ready.metrics.add(registry.metrics()))
     .map(Some)
 }
 

@@ -125,7 +125,13 @@ impl Resolver {
         if let Some(known) = self.cached.get(&target) {
             return known.clone();
         }
-        let loaded = async { self.parse(self.get(target.clone()).await?).await };
+        let loaded = async {
+            let json = self.get(target.clone()).await?;
+            // A JSON record is readable without its schema, even if that cannot be parsed.
+            let any = Json::object([("schemaType", "JSON".into()), ("schema", "true".into())]);
+            let is_json = json.get("schemaType") == any.get("schemaType");
+            self.parse(if is_json { any } else { json }).await
+        };
         let (result, bytes) = match loaded.await {
             Ok((schema, bytes)) => (Ok(Arc::new(schema)), bytes),
             Err((500.., why)) => return Err(why),

@@ -313,7 +313,7 @@ fn concurrent_writers_never_share_an_id_while_nodes_are_killed() {
     }
 }
 
-fn produce(node: &Node, url: &str, lines: &str) -> (bool, String) {
+fn produce(node: &Node, url: &str, flags: &[&str], lines: &str) -> (bool, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     command.args([
         "kafka-console-producer",
@@ -322,7 +322,9 @@ fn produce(node: &Node, url: &str, lines: &str) -> (bool, String) {
         "--schema-registry",
         url,
     ]);
-    command.args(["--bootstrap-server", &node.address]);
+    command
+        .args(["--bootstrap-server", &node.address])
+        .args(flags);
     let mut child = command
         .stdin(Stdio::piped())
         .stderr(Stdio::piped())
@@ -354,7 +356,7 @@ fn the_tools_and_the_console_convert_records() {
     );
     assert_eq!(register(port, "orders-value", "", "first")["id"], 1);
     let url = format!("http://127.0.0.1:{port}");
-    let (is_ok, errors) = produce(&node, &url, "{\"first\":\"apples\"}\n{\"first\":7}\n");
+    let (is_ok, errors) = produce(&node, &url, &[], "{\"first\":\"apples\"}\n{\"first\":7}\n");
     assert!(!is_ok && errors.contains("Line 2"), "{errors}");
     assert_eq!(register(port, "orders-value", "", "second")["id"], 2);
     let page = |path: &str| {
@@ -397,6 +399,75 @@ fn the_tools_and_the_console_convert_records() {
             .is_some_and(|it| it.contains("first")),
         "{difference}"
     );
+}
+
+#[test]
+fn the_tools_convert_logical_types_on_request() {
+    let [port] = free_ports();
+    let home = with_registry(Home::new(), port);
+    let node = home.start();
+    let price = json!({"type": "bytes", "logicalType": "decimal", "precision": 10, "scale": 2});
+    let body = json!({"schema": price.to_string()}).to_string();
+    assert_eq!(
+        call(port, "POST /subjects/orders-value/versions", "", &body)["id"],
+        1
+    );
+    let url = format!("http://127.0.0.1:{port}");
+    let (is_ok, errors) = produce(&node, &url, &[], "\n\"19.99\"\n");
+    assert!(
+        !is_ok && errors.contains("Line 2") && errors.contains("--logical-types"),
+        "{errors}"
+    );
+    let lines = "\u{feff}\"19.99\"\r\n \r\n\r\n5\r\n";
+    let (is_ok, errors) = produce(&node, &url, &["--logical-types"], lines);
+    assert!(is_ok, "{errors}");
+    let flags =
+        format!("--topic orders --partition 0 --offset 0 --max-messages 2 --schema-registry {url}");
+    let consume = |more: &str| {
+        run(
+            &node,
+            "kafka-console-consumer",
+            &format!("{flags} --timeout-ms 30000{more}"),
+        )
+    };
+    assert_eq!(consume(""), "\"\\u0007Ï\"\n\"\\u0001ô\"\n");
+    assert_eq!(consume(" --logical-types"), "\"19.99\"\n\"5.00\"\n");
+}
+
+#[test]
+fn it_exports_metrics_and_lists_unparsable_versions_at_startup() {
+    let [port, metrics] = free_ports();
+    let home =
+        with_registry(Home::new(), port).with("metrics.listener", &format!("127.0.0.1:{metrics}"));
+    let node = home.start();
+    assert_eq!(register(port, "s", "", "a")["id"], 1);
+    assert_eq!(register(port, "s", "", "b")["id"], 2);
+    call(port, "PUT /mode/old", "", r#"{"mode":"IMPORT"}"#);
+    let body = json!({"id": 9, "schemaType": "JSON", "schema": r#"{"$ref":"missing.json"}"#});
+    assert_eq!(
+        call(port, "POST /subjects/old/versions", "", &body.to_string())["id"],
+        9
+    );
+    for port in [port, metrics] {
+        let page = http(port, "GET /metrics", "", "").expect("a page").1;
+        let requests = r#"requests_total{method="POST",status="200"} 3"#;
+        for line in [
+            requests,
+            "subjects 2",
+            "versions 3",
+            "writer 1",
+            "writer_takeovers_total 1",
+        ] {
+            assert!(
+                page.contains(&format!("\nmilena_schema_registry_{line}\n")),
+                "{line}"
+            );
+        }
+    }
+    node.kill();
+    let _node = home.start();
+    home.wait_for_log("cannot parse version 1 of subject old (id 9)");
+    assert!(!home.log().contains("of subject s "), "{}", home.log());
 }
 
 /// Kills a process on drop.

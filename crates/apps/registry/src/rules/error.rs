@@ -68,6 +68,8 @@ pub enum Error {
     InvalidSubject(String),
     #[error("The schema is too large: its record would exceed {0} bytes")]
     TooLarge(usize),
+    #[error("The schema is too large for max.message.bytes of the registry's topic")]
+    TooLargeForTopic,
     #[error("Invalid rule set: {0}")]
     InvalidRuleSet(String),
     #[error("The context '{0}' is not empty")]
@@ -105,7 +107,9 @@ impl Error {
             Error::ModeNotFound(_) => 40409,
             Error::Incompatible { .. } => 40901,
             Error::InvalidSchema(_) => 42201,
-            Error::Limit(Limit::SchemaBytes) | Error::TooLarge(_) => 42209,
+            Error::Limit(Limit::SchemaBytes) | Error::TooLarge(_) | Error::TooLargeForTopic => {
+                42209
+            }
             Error::Limit(_) => 42201,
             Error::InvalidVersion(_) => 42202,
             Error::InvalidLevel(_) => 42203,

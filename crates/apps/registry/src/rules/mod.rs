@@ -14,6 +14,8 @@ mod query;
 mod record;
 mod references;
 mod register;
+mod reserved;
+mod search;
 mod settings;
 mod state;
 pub mod subject;

@@ -48,6 +48,17 @@ impl Which {
 }
 
 impl State {
+    /// The numbers of subjects and of versions in all contexts, without the deleted ones.
+    pub fn counts(&self) -> (usize, usize) {
+        let live = self
+            .subjects
+            .values()
+            .map(|all| all.values().filter(|it| !it.is_deleted).count());
+        live.fold((0, 0), |(subjects, versions), count| {
+            (subjects + count.min(1), versions + count)
+        })
+    }
+
     /// The versions of a subject, oldest first.
     pub fn versions<'a>(
         &'a self,

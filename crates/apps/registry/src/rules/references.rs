@@ -88,6 +88,14 @@ impl State {
         Ok(resolver.resolved)
     }
 
+    /// The live versions that cannot be parsed, with the reasons.
+    pub fn unparsable(&self) -> impl Iterator<Item = (&Version, Error)> {
+        let live = self
+            .in_scope(subject::GLOBAL_SCOPE)
+            .filter(|it| !it.is_deleted);
+        live.filter_map(|version| Some((version, self.parse(version).err()?)))
+    }
+
     /// Parses a stored version with its references. The result is not cached.
     pub fn parse(&self, version: &Version) -> Result<Schema> {
         let definition = &version.schema.definition;

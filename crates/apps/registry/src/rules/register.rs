@@ -1,6 +1,5 @@
 //! Registers a schema, looks one up, and checks its compatibility.
 
-use md5::{Digest, Md5};
 use milena_schemas::json::Json;
 use milena_schemas::{Budget, Format, Incompatibility, Schema};
 
@@ -10,6 +9,7 @@ use super::error::{Error, Result};
 use super::query::{Filter, Which};
 use super::record::{Decision, Key, Record, context_members};
 use super::references::dependencies;
+use super::reserved;
 use super::state::{State, Stored, Version};
 use super::subject::{self, DEFAULT_CONTEXT};
 use super::values::Config;
@@ -69,21 +69,9 @@ impl Proposal {
 }
 
 /// A proposal whose text has been parsed and printed, and whose references have version numbers.
-struct Candidate {
-    definition: Definition,
-    schema: Schema,
-}
-
-fn text_hash(text: &str) -> [u8; 16] {
-    Md5::digest(text).into()
-}
-
-/// Compares metadata. If only one side records its version, the version is ignored.
-fn is_same_metadata(a: &Json, b: &Json) -> bool {
-    let has_version = |it| contract::property(it, VERSION_PROPERTY).is_some();
-    a == b
-        || (has_version(a) != has_version(b)
-            && contract::with_version(a, None) == contract::with_version(b, None))
+pub(super) struct Candidate {
+    pub definition: Definition,
+    pub schema: Schema,
 }
 
 /// Fills in metadata and rules from the previous version and from the configured defaults and overrides.
@@ -119,30 +107,50 @@ fn describe(found: &Incompatibility, reader: &str, writer: &str) -> String {
     )
 }
 
+fn describe_unparsable(version: &Version, error: &Error) -> String {
+    format!(
+        "{{errorType:'OLD_SCHEMA_UNPARSABLE', description:'Version {} cannot be compared ({error})', \
+         additionalInfo:'delete that version, or register the new one with force=true'}}",
+        version.number
+    )
+}
+
 impl State {
+    pub(super) fn normalizes(&self, subject: &str, proposal: &Proposal, config: &Config) -> bool {
+        (proposal.normalize || config.flag("normalize") == Some(true))
+            && !self.mode_in_effect(subject).is_import()
+    }
+
+    /// The proposed definition, in which each reference has the number of a version that passes the filter.
+    pub(super) fn with_versions(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        filter: Filter,
+    ) -> Result<Definition> {
+        let mut definition = proposal.definition.clone();
+        if definition.text.trim().is_empty() {
+            return Err(Error::InvalidSchema("Empty schema".into()));
+        }
+        for reference in &mut definition.references {
+            reference.version = self
+                .target(subject::context(subject), reference, filter)?
+                .number;
+        }
+        Ok(definition)
+    }
+
     /// If `is_new`, the schema is validated strictly and cannot refer to a deleted version.
-    fn candidate(
+    pub(super) fn candidate(
         &self,
         subject: &str,
         proposal: &Proposal,
         config: &Config,
         is_new: bool,
     ) -> Result<Candidate> {
-        let mut definition = proposal.definition.clone();
-        if definition.text.trim().is_empty() {
-            return Err(Error::InvalidSchema("Empty schema".into()));
-        }
-        let context = subject::context(subject);
-        for reference in &mut definition.references {
-            reference.version = self
-                .target(
-                    context,
-                    reference,
-                    if is_new { Filter::Live } else { Filter::All },
-                )?
-                .number;
-        }
-        let resolved = self.resolve(context, &definition.references)?;
+        let filter = if is_new { Filter::Live } else { Filter::All };
+        let mut definition = self.with_versions(subject, proposal, filter)?;
+        let resolved = self.resolve(subject::context(subject), &definition.references)?;
         let dependencies = dependencies(&resolved);
         let is_strict = is_new && config.flag("validateNewSchemas") != Some(false);
         let parse = if is_strict {
@@ -151,8 +159,10 @@ impl State {
             Schema::parse_stored
         };
         let schema = parse(definition.format, &definition.text, &dependencies)?;
-        let normalize = proposal.normalize || config.flag("normalize") == Some(true);
-        if normalize && !self.mode_in_effect(subject).is_import() {
+        if is_new && config.flag("validateFields") == Some(true) {
+            schema.validate_fields()?;
+        }
+        if self.normalizes(subject, proposal, config) {
             definition.text = schema.normalized_text()?;
             definition.references.sort();
             definition.references.dedup();
@@ -162,33 +172,6 @@ impl State {
         Ok(Candidate { definition, schema })
     }
 
-    /// The newest of `versions` that is equivalent to a candidate's definition.
-    fn find<'a>(
-        &self,
-        versions: impl DoubleEndedIterator<Item = &'a Version>,
-        wanted: &Definition,
-    ) -> Option<&'a Version> {
-        let hash = text_hash(&wanted.text);
-        versions.rev().find(|version| {
-            let stored = &version.schema.definition;
-            // Java's serializers send an Avro schema without references, with the referenced types in its text.
-            let is_resolved = wanted.references.is_empty() && !stored.references.is_empty();
-            let print = || {
-                let schema = self.parse(version).ok()?;
-                let resolved = is_resolved.then(|| schema.formatted("resolved").ok()?);
-                Some(text_hash(
-                    resolved.flatten().as_deref().unwrap_or(schema.text()),
-                ))
-            };
-            let printed = &version.schema.printed[usize::from(is_resolved)];
-            stored.format == wanted.format
-                && (stored.references == wanted.references || wanted.references.is_empty())
-                && stored.rule_set == wanted.rule_set
-                && is_same_metadata(&stored.metadata, &wanted.metadata)
-                && (stored.text == wanted.text || *printed.get_or_init(print) == Some(hash))
-        })
-    }
-
     /// Finds the version of a subject that has the proposed schema.
     pub fn look_up(&self, subject: &str, proposal: &Proposal, filter: Filter) -> Result<&Version> {
         self.require_subject(subject, filter)?;
@@ -196,19 +179,14 @@ impl State {
             return Err(Error::SchemaNotFound(None));
         }
         let config = self.config_in_effect(subject);
-        let mut wanted = self
-            .candidate(subject, proposal, &config, false)?
-            .definition;
-        if let Some(found) = self.find(self.versions(subject, filter), &wanted) {
+        let mut search = self.search(subject, proposal, &config)?;
+        if let Some(found) = self.find(self.versions(subject, filter), &search) {
             return Ok(found);
         }
-        inherit(
-            &mut wanted,
-            self.versions(subject, Filter::Live).next_back(),
-            &config,
-        )?;
-        self.find(self.versions(subject, filter), &wanted)
-            .ok_or(Error::SchemaNotFound(None))
+        let latest = self.versions(subject, Filter::Live).next_back();
+        inherit(&mut search.definition, latest, &config)?;
+        self.find(self.versions(subject, filter), &search)
+            .ok_or(search.error.unwrap_or(Error::SchemaNotFound(None)))
     }
 
     /// Returns the reasons why a proposal is incompatible with one version, or with all versions that the subject's
@@ -230,10 +208,32 @@ impl State {
         };
         let config = self.config_in_effect(subject);
         let candidate = self.candidate(subject, proposal, &config, true)?;
-        self.incompatibilities(&candidate, &config, earlier.into_iter())
+        self.objections(&candidate, &config, &earlier)
     }
 
-    /// `earlier` starts with the newest version. The check ends at the first incompatible one.
+    /// The reasons why a schema cannot follow the `earlier` versions, which start with the newest.
+    fn objections(
+        &self,
+        new: &Candidate,
+        config: &Config,
+        earlier: &[&Version],
+    ) -> Result<Vec<String>> {
+        let validates_fields = config.flag("validateFields") == Some(true);
+        let mut messages = Vec::new();
+        if validates_fields {
+            messages = reserved::conflicts(new, earlier.first().map(|it| &it.schema.definition));
+        }
+        messages.extend(self.incompatibilities(new, config, earlier.iter().copied())?);
+        if !messages.is_empty() {
+            let level = config.level().unwrap_or_default().name();
+            messages.push(format!(
+                "{{validateFields: '{validates_fields}', compatibility: '{level}'}}"
+            ));
+        }
+        Ok(messages)
+    }
+
+    /// The check ends at the first version that is incompatible or cannot be compared.
     fn incompatibilities<'a>(
         &self,
         new: &Candidate,
@@ -257,13 +257,15 @@ impl State {
         let earlier = earlier.filter(|it| group(&it.schema.definition) == group(&new.definition));
         for version in earlier.take(level.versions_checked()) {
             let definition = &version.schema.definition;
+            let old = match self.parse(version) {
+                Ok(old) => old,
+                Err(error) => return Ok(vec![describe_unparsable(version, &error)]),
+            };
             let referenced = self.resolve(version.context(), &definition.references)?;
-            let referenced: usize = referenced
+            let referenced = referenced
                 .iter()
-                .map(|it| it.1.schema.definition.text.len())
-                .sum();
-            budget.spend((definition.text.len() + referenced) / 8)?;
-            let old = self.parse(version)?;
+                .map(|it| it.1.schema.definition.text.len());
+            budget.spend((definition.text.len() + referenced.sum::<usize>()) / 8)?;
             let mut messages = Vec::new();
             if level.is_backward() {
                 let found = new.schema.check_reads(&old, budget)?;
@@ -286,10 +288,6 @@ impl State {
             if !messages.is_empty() {
                 messages.push(format!("{{oldSchemaVersion: {}}}", version.number));
                 messages.push(format!("{{oldSchema: '{:.2000}'}}", definition.text));
-                messages.push(format!(
-                    "{{validateFields: 'false', compatibility: '{}'}}",
-                    level.name()
-                ));
                 return Ok(messages);
             }
         }
@@ -330,37 +328,82 @@ impl State {
                 "Subject {subject} is not in {mode} mode"
             )));
         }
-        let mut candidate = self.candidate(subject, &proposal, &config, !is_import)?;
-        let number = self.version_number(subject, proposal.version, is_import)?;
-        if !is_import {
-            let definition = &mut candidate.definition;
-            inherit(definition, latest, &config)?;
-            if proposal.version.is_some()
-                || contract::property(&definition.metadata, VERSION_PROPERTY).is_some()
-            {
-                definition.metadata = contract::with_version(&definition.metadata, Some(number))?;
-            }
-            let earlier = self.versions(subject, Filter::Live).rev();
-            let earlier = earlier.filter(|_| !proposal.force);
-            let messages = self.incompatibilities(&candidate, &config, earlier)?;
-            if !messages.is_empty() {
-                return Err(Error::Incompatible {
-                    subject: subject.into(),
-                    messages,
-                });
-            }
-        }
-        let id = self.id_for(
-            subject::context(subject),
-            &candidate.definition,
-            proposal.id,
-        )?;
+        let (definition, number) = if is_import {
+            let definition = self.imported(subject, &proposal, &config)?;
+            (
+                definition,
+                self.version_number(subject, proposal.version, true)?,
+            )
+        } else {
+            self.accepted(subject, &proposal, &config)?
+        };
+        let id = self.id_for(subject::context(subject), &definition, proposal.id)?;
         self.append(Version {
             subject: subject.into(),
             number,
             is_deleted: false,
-            schema: Stored::new(id, candidate.definition),
+            schema: Stored::new(id, definition),
         })
+    }
+
+    /// An import needs only valid syntax, so that it can copy whatever another registry has accepted.
+    fn imported(&self, subject: &str, proposal: &Proposal, config: &Config) -> Result<Definition> {
+        let mut definition = self.with_versions(subject, proposal, Filter::All)?;
+        match self.candidate(subject, proposal, config, false) {
+            Ok(candidate) => self.with_known_text(subject, candidate),
+            Err(error @ Error::InvalidSchema(_)) => {
+                definition.text = Schema::unchecked_text(definition.format, &definition.text)
+                    .map_err(|_| error)?;
+                Ok(definition)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The definition and the number of a new version, if it is valid and compatible.
+    fn accepted(
+        &self,
+        subject: &str,
+        proposal: &Proposal,
+        config: &Config,
+    ) -> Result<(Definition, i32)> {
+        let mut candidate = self.candidate(subject, proposal, config, true)?;
+        let number = self.version_number(subject, proposal.version, false)?;
+        let earlier: Vec<&Version> = self.versions(subject, Filter::Live).rev().collect();
+        let definition = &mut candidate.definition;
+        inherit(definition, earlier.first().copied(), config)?;
+        if proposal.version.is_some()
+            || contract::property(&definition.metadata, VERSION_PROPERTY).is_some()
+        {
+            definition.metadata = contract::with_version(&definition.metadata, Some(number))?;
+        }
+        if !proposal.force {
+            let messages = self.objections(&candidate, config, &earlier)?;
+            if !messages.is_empty() {
+                let subject = subject.into();
+                return Err(Error::Incompatible { subject, messages });
+            }
+        }
+        if self.normalizes(subject, proposal, config) {
+            return Ok((candidate.definition, number));
+        }
+        Ok((self.with_known_text(subject, candidate)?, number))
+    }
+
+    /// If an earlier release stored this schema with another text in any subject, that text and its id are used again.
+    fn with_known_text(&self, subject: &str, candidate: Candidate) -> Result<Definition> {
+        let Candidate { definition, schema } = candidate;
+        let texts = schema.known_texts(false)?.into_iter();
+        let mut known = texts.map(|text| Definition {
+            text,
+            ..definition.clone()
+        });
+        let has_id = |it: &Definition| {
+            self.ids_in(subject::context(subject), it.guid())
+                .next()
+                .is_some()
+        };
+        Ok(known.find(has_id).unwrap_or(definition))
     }
 
     /// The live version that makes a registration a repeat. A repeat succeeds in every mode.
@@ -373,7 +416,7 @@ impl State {
         let Some(latest) = self.versions(subject, Filter::Live).next_back() else {
             return Ok(None);
         };
-        let mut wanted = self.candidate(subject, proposal, config, false)?.definition;
+        let mut search = self.search(subject, proposal, config)?;
         let eligible = || {
             let with_id = self
                 .versions(subject, Filter::Live)
@@ -392,12 +435,15 @@ impl State {
         ];
         let is_literal =
             proposal.id.is_some() || settings.iter().all(|key| *config.get(key) == Json::Null);
-        let literal = is_literal.then(|| self.find(eligible(), &wanted)).flatten();
+        let literal = is_literal.then(|| self.find(eligible(), &search)).flatten();
         if literal.is_some() || proposal.id.is_some() {
             return Ok(literal);
         }
-        inherit(&mut wanted, Some(latest), config)?;
-        Ok(self.find(eligible(), &wanted))
+        inherit(&mut search.definition, Some(latest), config)?;
+        match (self.find(eligible(), &search), search.error) {
+            (None, Some(error)) => Err(error),
+            (found, _) => Ok(found),
+        }
     }
 
     fn version_number(

@@ -8,6 +8,7 @@ use milena_schemas::json::Json;
 
 use super::definition::{Definition, Guid, integer};
 use super::record::{self, Key, Record, Skipped, missing};
+use super::search::Hashes;
 use super::subject::{self, GLOBAL_SCOPE};
 use super::values::{Config, Level, Mode};
 
@@ -16,7 +17,7 @@ use super::values::{Config, Level, Mode};
 pub struct Options {
     /// The level of a subject that no configuration applies to.
     pub default_level: Level,
-    /// The limit on the key and the value of one record. It must be below the topic's `max.message.bytes`.
+    /// The limit on the key and the value of one record. A topic of another registry can have a lower one.
     pub record_bytes_max: usize,
     /// Returned by `/v1/metadata/id`.
     pub cluster_id: String,
@@ -26,7 +27,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             default_level: Level::Backward,
-            record_bytes_max: 1_000_000,
+            record_bytes_max: 4_000_000,
             cluster_id: String::new(),
         }
     }
@@ -38,9 +39,8 @@ pub struct Stored {
     pub id: i32,
     pub guid: Guid,
     pub definition: Definition,
-    /// The hash of the text as this registry would print it, which differs if another registry stored it, and the hash
-    /// of that text with its references resolved.
-    pub(super) printed: [OnceLock<Option<[u8; 16]>>; 2],
+    /// Computed by the first search that needs them.
+    pub(super) hashes: OnceLock<Hashes>,
 }
 
 impl Stored {
@@ -49,7 +49,7 @@ impl Stored {
             id,
             guid: definition.guid(),
             definition,
-            printed: Default::default(),
+            hashes: OnceLock::new(),
         })
     }
 }

@@ -182,11 +182,6 @@ impl Config {
         {
             return Err(Error::InvalidLevel(policy.into()));
         }
-        if given("validateFields").is_some() && config.flag("validateFields") == Some(true) {
-            return Err(Error::NotPermitted(
-                "validateFields is not supported".into(),
-            ));
-        }
         Ok(config)
     }
 

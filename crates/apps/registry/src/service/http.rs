@@ -1,7 +1,9 @@
 //! Turns an HTTP request into a read or a change.
 
 use std::sync::Arc;
+use std::time::Instant;
 
+use milena_metrics::Text;
 use milena_web::{Answer, Request as HttpRequest, Response as HttpResponse};
 
 use super::Service;
@@ -13,8 +15,12 @@ use crate::rules::{Error, Result};
 /// A larger body, or one of unknown size, needs one of a few slots.
 const SMALL_BODY_BYTES: usize = 64 * 1024;
 
+const METRICS_PATH: &str = "/metrics";
+const METRICS_MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
 pub(super) fn answer(service: Arc<Service>, mut request: HttpRequest) -> Answer {
     Box::pin(async move {
+        let start = Instant::now();
         let id = &service.identity.id;
         let rest = request.path().strip_prefix(WRITER_PREFIX);
         let forwarded = rest.and_then(|it| it.strip_prefix(id.as_str()));
@@ -23,7 +29,16 @@ pub(super) fn answer(service: Arc<Service>, mut request: HttpRequest) -> Answer 
         let result = within_limit(serve(&service, &mut request, &path, is_forwarded)).await;
         let is_writer = is_forwarded && result != Err(Error::NoLeader);
         let Response { status, body } = result.unwrap_or_else(|error| Response::error(&error));
-        let mut response = HttpResponse::new(status, MEDIA_TYPE, body);
+        service
+            .counters
+            .record_request(request.method(), status, start.elapsed());
+        let is_metrics = path == METRICS_PATH && status == 200;
+        let media_type = if is_metrics {
+            METRICS_MEDIA_TYPE
+        } else {
+            MEDIA_TYPE
+        };
+        let mut response = HttpResponse::new(status, media_type, body);
         if status == 401 {
             let challenge = "Basic realm=\"schema-registry\", charset=\"UTF-8\"";
             response = response.with("www-authenticate", challenge);
@@ -47,6 +62,9 @@ async fn serve(
         .logins
         .authenticate(authorization, http.peer())
         .await?;
+    if (http.method(), path) == ("GET", METRICS_PATH) {
+        return metrics(service);
+    }
     // A foreign web page can post without a media type, but then the browser adds its origin.
     let is_supported = match http.header("content-type") {
         Some(media_type) => is_supported_media_type(media_type),
@@ -85,4 +103,15 @@ async fn serve(
         is_forwarded,
     };
     service.write(&change).await
+}
+
+/// A registry that runs without a broker has no other listener for its metrics.
+fn metrics(service: &Service) -> Result<Response> {
+    let mut bytes = Vec::new();
+    let mut text = Text::new(&mut bytes);
+    service.export_metrics(&mut text);
+    text.end()
+        .map_err(|error| Error::Store(error.to_string()))?;
+    let body = String::from_utf8_lossy(&bytes).into();
+    Ok(Response { status: 200, body })
 }

@@ -5,7 +5,9 @@
 //! fence the previous writer, as `topic.rs` explains, so that no decision depends on a timeout.
 
 mod access;
+mod audit;
 mod http;
+mod metrics;
 mod reading;
 mod settings;
 mod snapshot;
@@ -17,6 +19,7 @@ use std::sync::Arc;
 
 use milena_client::ClientConfig;
 use milena_http_client::Options as HttpOptions;
+use milena_metrics::Sink;
 use milena_web::{Address, Options, Server};
 use tokio::sync::{Mutex, Semaphore};
 
@@ -53,6 +56,7 @@ struct Service {
     evaluations: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     large_bodies: Semaphore,
+    counters: metrics::Counters,
 }
 
 impl Registry {
@@ -97,6 +101,7 @@ impl Registry {
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             reads: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             large_bodies: Semaphore::new(LARGE_BODIES_MAX),
+            counters: metrics::Counters::default(),
         });
         let serving = service.clone();
         let site = move |request| http::answer(serving.clone(), request);
@@ -105,6 +110,16 @@ impl Registry {
             service,
             url,
         })
+    }
+
+    /// Returns a function that exports the metrics. It does not keep the registry running.
+    pub fn metrics(&self) -> impl Fn(&mut dyn Sink) + Send + Sync + use<> {
+        let service = Arc::downgrade(&self.service);
+        move |sink| {
+            if let Some(service) = service.upgrade() {
+                service.export_metrics(sink);
+            }
+        }
     }
 
     /// Returns a handle for reads within this process.

@@ -9,6 +9,7 @@ use milena_client::Error as KafkaError;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::audit;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
 use super::topic::{EARLIEST, LATEST, Topic};
@@ -130,6 +131,8 @@ fn stopped() -> KafkaError {
 pub fn failure(error: KafkaError) -> Error {
     if error.is_retriable() {
         Error::StoreTimeout(error.to_string())
+    } else if error.code() == Some(ErrorCode::MessageTooLarge) {
+        Error::TooLargeForTopic
     } else {
         Error::Store(error.to_string())
     }
@@ -165,11 +168,19 @@ async fn follow(
 ) {
     let mut snapshot = Snapshot::default();
     let mut failures = 0u32;
+    // The end of the topic when replay started. The stored schemas are checked once, when replay reaches it.
+    let mut audit_offset = None;
     loop {
-        match read_more(&mut topic, settings, &mut snapshot).await {
+        match read_more(&mut topic, settings, &mut snapshot, &mut audit_offset).await {
             Ok(true) => {
                 failures = 0;
                 publisher.send_replace(Arc::new(snapshot.clone()));
+                if audit_offset
+                    .take_if(|end| *end <= snapshot.next_offset)
+                    .is_some()
+                {
+                    audit::start(snapshot.state.clone());
+                }
             }
             Ok(false) => exists.notified().await,
             Err(error) => {
@@ -197,12 +208,14 @@ async fn read_more(
     topic: &mut Topic,
     settings: &Settings,
     snapshot: &mut Snapshot,
+    audit_offset: &mut Option<i64>,
 ) -> std::result::Result<bool, KafkaError> {
     let Some(id) = topic.find().await? else {
         return Ok(false);
     };
     if snapshot.topic != Some(id) {
         let start = topic.offset(EARLIEST).await?;
+        *audit_offset = Some(topic.offset(LATEST).await?).filter(|end| *end > start);
         if snapshot.topic.is_some() {
             tracing::warn!("{} was replaced and is read again", settings.topic);
         }

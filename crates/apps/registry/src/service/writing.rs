@@ -69,6 +69,7 @@ impl Service {
                 return Err(Error::NoLeader);
             }
             if let Some(writer) = writer.as_ref().filter(is_other) {
+                self.counters.forwarded.one();
                 match self.forward(writer, change).await {
                     Ok(response) => return Ok(response),
                     Err(why) => {
@@ -148,6 +149,7 @@ impl Service {
             ));
         }
         if is_takeover {
+            self.counters.takeovers.one();
             tracing::info!("this node is now the schema registry's writer");
         }
         Ok(true)

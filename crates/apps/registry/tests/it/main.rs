@@ -1,6 +1,7 @@
 //! Tests of the registry through its REST layer.
 
 mod api;
+mod inherited;
 mod resolver;
 mod security;
 mod topic;

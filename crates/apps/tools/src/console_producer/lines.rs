@@ -73,6 +73,18 @@ impl LineReader {
         Ok(())
     }
 
+    /// Skips a line of white space, unless it can stand for null. Returns whether it did.
+    pub fn skip_blank(&mut self, line: &[u8]) -> bool {
+        let is_blank = |text: &[u8]| text.trim_ascii().is_empty();
+        let has_blank_marker = self
+            .null_marker
+            .as_ref()
+            .is_some_and(|it| is_blank(it.as_bytes()));
+        let is_skipped = is_blank(line) && !has_blank_marker;
+        self.line += u64::from(is_skipped);
+        is_skipped
+    }
+
     /// The record of the next line.
     pub fn read(&mut self, line: &[u8]) -> Result<Record, String> {
         self.line += 1;

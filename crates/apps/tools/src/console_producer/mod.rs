@@ -135,12 +135,10 @@ async fn produce(
             }
             None => break,
         };
-        let record = reader.read(&line).and_then(|record| match &encoder {
-            Some(encoder) => encoder
-                .encode(record)
-                .map_err(|why| format!("Line {count}: {why}")),
-            None => Ok(record),
-        });
+        let record = match &encoder {
+            Some(encoder) => encoded(&mut reader, encoder, &line, count),
+            None => reader.read(&line).map(Some),
+        };
         let record = match record {
             Ok(record) => record,
             Err(message) => {
@@ -148,12 +146,34 @@ async fn produce(
                 break;
             }
         };
-        sending.send(record).await?;
+        if let Some(record) = record {
+            sending.send(record).await?;
+        }
         prompt();
     }
     sending.producer.flush().await.map_err(stop)?;
     sending.report_failed();
     ended.and(sending.failed.result()).map(|()| 0)
+}
+
+/// Converts a line of JSON. A blank line has no record, and editors on Windows start a file with a byte order mark.
+fn encoded(
+    reader: &mut LineReader,
+    encoder: &Encoder,
+    line: &[u8],
+    number: u64,
+) -> Result<Option<Record>, String> {
+    let line = line
+        .strip_prefix("\u{feff}".as_bytes())
+        .filter(|_| number == 1)
+        .unwrap_or(line);
+    if reader.skip_blank(line) {
+        return Ok(None);
+    }
+    let record = encoder.encode(reader.read(line)?);
+    record
+        .map(Some)
+        .map_err(|why| format!("Line {number}: {why}"))
 }
 
 fn stop(error: Error) -> Stop {

@@ -109,6 +109,7 @@ pub struct Edge {
     pub connections: Connections,
     /// For the metrics.
     pub last_minute: LastMinute,
+    pub app_metrics: crate::observe::app_metrics::AppMetrics,
     /// Whether the controller has ever unfenced this broker.
     served: watch::Sender<bool>,
 }
@@ -129,6 +130,7 @@ impl Edge {
             limits,
             admission: Admission::new(files),
             host_names: HostNames::default(),
+            app_metrics: Default::default(),
             accept_errors: LogLimit::new(1, NoRoom::Skip),
             client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, NoRoom::Skip),
             certificates,

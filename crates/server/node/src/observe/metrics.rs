@@ -187,6 +187,7 @@ pub fn show_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
         to: sink,
     };
     metrics::collect(&edge.broker, edge.clock.now(), &mut chosen);
+    edge.app_metrics.export(&mut chosen);
 }
 
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.

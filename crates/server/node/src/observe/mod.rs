@@ -1,4 +1,5 @@
 //! What a node reports about itself: the metrics endpoint and the OTLP exporter.
 
+pub mod app_metrics;
 pub mod metrics;
 pub mod otlp;

@@ -71,6 +71,8 @@ pub struct Ready {
     pub broker: Arc<dyn LocalBroker>,
     /// For the automatic balancer.
     pub view: LocalView,
+    /// For the schema registry.
+    pub metrics: crate::observe::app_metrics::AppMetrics,
 }
 
 /// Runs a node until it receives SIGTERM or SIGINT, or until `stop` fires or is dropped. `ready` is called once, when
@@ -332,6 +334,7 @@ impl Node {
             after: Duration::from_nanos(self.edge.clock.now().mono.0),
             broker: Arc::new(ThisBroker(self.edge.clone())),
             view: LocalView(self.edge.broker.view.clone()),
+            metrics: self.edge.app_metrics.clone(),
         }
     }
 
