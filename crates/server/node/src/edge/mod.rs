@@ -1,6 +1,7 @@
 //! The edge, or I/O layer, executes the effects of `broker`: it delivers responses to connections and events to
 //! mailboxes.
 
+pub mod app_metrics;
 pub mod aside;
 pub mod inboxes;
 pub mod last_minute;
@@ -109,7 +110,7 @@ pub struct Edge {
     pub connections: Connections,
     /// For the metrics.
     pub last_minute: LastMinute,
-    pub app_metrics: crate::observe::app_metrics::AppMetrics,
+    pub app_metrics: app_metrics::AppMetrics,
     /// Whether the controller has ever unfenced this broker.
     served: watch::Sender<bool>,
 }
@@ -130,7 +131,7 @@ impl Edge {
             limits,
             admission: Admission::new(files),
             host_names: HostNames::default(),
-            app_metrics: Default::default(),
+            app_metrics: app_metrics::AppMetrics::default(),
             accept_errors: LogLimit::new(1, NoRoom::Skip),
             client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, NoRoom::Skip),
             certificates,

@@ -72,7 +72,7 @@ pub struct Ready {
     /// For the automatic balancer.
     pub view: LocalView,
     /// For the schema registry.
-    pub metrics: crate::observe::app_metrics::AppMetrics,
+    pub metrics: crate::edge::app_metrics::AppMetrics,
 }
 
 /// Runs a node until it receives SIGTERM or SIGINT, or until `stop` fires or is dropped. `ready` is called once, when
