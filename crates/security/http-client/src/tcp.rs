@@ -2,7 +2,7 @@
 //! as soon as one has failed or has been silent for a moment (RFC 8305, "Happy Eyeballs").
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
@@ -17,7 +17,10 @@ const NEXT_AFTER: Duration = Duration::from_millis(250);
 pub async fn connect_tcp(host: &str, port: u16, within: Duration) -> io::Result<TcpStream> {
     let addresses = timeout(within, lookup_host((host, port))).await;
     let addresses = addresses.map_err(|_| timed_out("the name lookup timed out"))??;
-    first_of(addresses.collect(), within).await
+    let mut addresses: Vec<SocketAddr> = addresses.collect();
+    // Like Java's clients, reach `localhost` from 127.0.0.1, which is the address that ACLs and quotas name.
+    addresses.sort_by_key(|address| address.ip() == Ipv6Addr::LOCALHOST);
+    first_of(addresses, within).await
 }
 
 async fn first_of(addresses: Vec<SocketAddr>, within: Duration) -> io::Result<TcpStream> {

@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, TcpListener};
+use std::net::IpAddr;
 use std::str::FromStr;
+
+use crate::Sockets;
 
 /// `[http://|https://]host:port`. An empty host means all local addresses, and port 0 selects a free port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,19 +57,8 @@ impl fmt::Display for Address {
 
 impl Address {
     /// Binds the port.
-    pub fn bind(&self) -> io::Result<TcpListener> {
-        let listener = match self.host.as_str() {
-            // Listen on both IPv4 and IPv6 if the machine supports IPv6.
-            "" | "0.0.0.0" | "::" => {
-                TcpListener::bind(("::", self.port)).or_else(|error| match error.kind() {
-                    io::ErrorKind::AddrInUse => Err(error),
-                    _ => TcpListener::bind(("0.0.0.0", self.port)),
-                })
-            }
-            host => TcpListener::bind((host, self.port)),
-        }?;
-        listener.set_nonblocking(true)?;
-        Ok(listener)
+    pub fn bind(&self) -> io::Result<Sockets> {
+        Sockets::bind(&self.host, self.port)
     }
 }
 

@@ -39,6 +39,7 @@ mod request;
 mod response;
 mod server;
 mod slots;
+mod sockets;
 mod time_limit;
 
 pub use address::Address;
@@ -50,3 +51,4 @@ pub use renewed::renewed;
 pub use request::{Pairs, Request};
 pub use response::Response;
 pub use server::{Answer, CurrentTls, Options, Server, Site};
+pub use sockets::{Acceptor, Sockets, resolve};

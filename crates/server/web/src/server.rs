@@ -1,7 +1,7 @@
 //! An HTTP listener on a dedicated thread, so that pages never delay the broker's clients.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener as StdListener};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use milena_tls::ServerTls;
-use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::{LocalSet, spawn_local, yield_now};
@@ -18,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::address::is_loopback;
 use crate::connection::{self, Served};
 use crate::slots::Slots;
-use crate::{Request, Response};
+use crate::{Request, Response, Sockets};
 
 /// The backoff after a failed accept, for example if the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
@@ -71,7 +70,7 @@ pub struct Server {
 
 impl Server {
     /// Starts serving on a socket from [`Address::bind`](crate::Address::bind).
-    pub fn start(socket: StdListener, options: Options, site: Site) -> io::Result<Server> {
+    pub fn start(socket: Sockets, options: Options, site: Site) -> io::Result<Server> {
         let address = socket.local_addr()?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -114,7 +113,7 @@ impl Drop for Server {
 
 fn run(
     runtime: &Runtime,
-    socket: StdListener,
+    socket: Sockets,
     options: Options,
     site: Site,
     stopped: watch::Receiver<bool>,
@@ -138,10 +137,10 @@ fn run(
     });
 }
 
-async fn accept(socket: StdListener, served: &Rc<Served>) {
+async fn accept(socket: Sockets, served: &Rc<Served>) {
     let slots = Slots::new(served.options.connections_max);
     let name = served.options.name;
-    let listener = match TcpListener::from_std(socket) {
+    let mut listener = match socket.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => return tracing::warn!("{name}: the listener can't be used: {error}"),
     };

@@ -1,14 +1,13 @@
-//! Accepts connections on one address.
+//! Accepts connections on one listener.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_broker::{ClientEnd, ListenerKind, Post};
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, sockopt};
-use tokio::net::{TcpListener, TcpStream};
+use milena_web::Sockets;
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -18,7 +17,6 @@ use crate::connections::Opened;
 use crate::connections::admission::{Limits, NotAdmitted, Ticket, named_hosts};
 use crate::connections::connection_rates::Rates;
 use crate::edge::Edge;
-use crate::os::platform;
 use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
 use crate::tls::handshake::{self, Accepted, LOGIN_MAX, Refused};
@@ -27,44 +25,22 @@ use crate::tls::handshake::{self, Accepted, LOGIN_MAX, Refused};
 /// loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// The listen backlog. The operating system caps it at its own maximum.
-const BACKLOG: i32 = i32::MAX;
-
 /// Binds a listener. This is the first step of startup, so that a port in use is reported immediately.
-pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<std::net::TcpListener> {
-    let listener = match host {
-        "" | "0.0.0.0" | "::" => bind_all(port)?,
-        host => std::net::TcpListener::bind((host, port))?,
-    };
-    listener.set_nonblocking(true)?;
-    options.apply(&listener)?;
-    if let Some(backlog) = options.backlog {
-        // A second `listen` call changes the backlog.
-        rustix::net::listen(&listener, backlog)?;
-    }
-    Ok(listener)
-}
-
-/// Binds to all addresses of this machine, IPv4 and IPv6, as a JVM does.
-fn bind_all(port: u16) -> io::Result<std::net::TcpListener> {
-    let Ok(socket) = platform::tcp_socket(AddressFamily::INET6) else {
-        return std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
-    };
-    sockopt::set_ipv6_v6only(&socket, false)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    match rustix::net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))) {
-        Err(Errno::ADDRNOTAVAIL) => std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)),
-        bound => {
-            bound?;
-            rustix::net::listen(&socket, BACKLOG)?;
-            Ok(socket.into())
+pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<Sockets> {
+    let sockets = Sockets::bind(host, port)?;
+    for socket in sockets.iter() {
+        options.apply(socket)?;
+        if let Some(backlog) = options.backlog {
+            // A second `listen` call changes the backlog.
+            rustix::net::listen(socket, backlog)?;
         }
     }
+    Ok(sockets)
 }
 
 /// Accepts connections until the task is aborted. As in Kafka, a broker listener starts once the broker is unfenced.
-pub async fn accept(listener: std::net::TcpListener, index: usize, edge: Arc<Edge>) {
-    let listener = match TcpListener::from_std(listener) {
+pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
+    let mut listener = match sockets.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => {
             return edge.post(Post::Halt(format!("failed to set up a listener: {error}")));
@@ -286,6 +262,8 @@ mod tests {
     use super::*;
     use milena_broker::Lane;
     use milena_config::{NodeConfig, Properties};
+    use rustix::net::sockopt;
+    use tokio::net::TcpListener;
 
     fn options(extra: &[(&str, &str)]) -> SocketOptions {
         SocketOptions::of(&config(extra))
@@ -338,7 +316,8 @@ mod tests {
         );
         let unset = options(&[("socket.send.buffer.bytes", "-1")]);
         assert_eq!((unset.send_bytes, unset.receive_bytes), (None, None));
-        let listener = bind("127.0.0.1", 0, set).expect("a listener");
+        let sockets = bind("localhost", 0, set).expect("a listener");
+        let listener = sockets.iter().last().expect("a socket");
         let address = listener.local_addr().expect("bound");
         let _client = std::net::TcpStream::connect(address).expect("connected");
         listener.set_nonblocking(false).expect("a socket");
@@ -366,21 +345,6 @@ mod tests {
         // Linux doubles the requested size.
         assert_eq!(received(Lane::Fetch(1)), 40_000);
         assert!(received(Lane::Quorum) > 40_000);
-    }
-
-    #[test]
-    fn a_listener_without_a_host_accepts_ipv4_and_ipv6() {
-        for host in ["", "0.0.0.0"] {
-            let listener = bind(host, 0, SocketOptions::default()).expect("a listener");
-            let port = listener.local_addr().expect("bound").port();
-            for address in ["127.0.0.1", "::1"] {
-                // A machine may have no IPv6.
-                if std::net::TcpListener::bind((address, 0)).is_ok() {
-                    let client = std::net::TcpStream::connect((address, port));
-                    assert!(client.is_ok(), "{host:?} {address}: {client:?}");
-                }
-            }
-        }
     }
 
     #[test]

@@ -9,7 +9,6 @@ mod remote_storage;
 mod stopping;
 
 use std::fmt;
-use std::net::TcpListener as StdListener;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
@@ -21,6 +20,7 @@ use milena_broker::{LifecycleEvent, ListenerKind, Loggers, Outbox, PeerCall};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::Limits;
 use milena_disk::OsDisk;
+use milena_web::Sockets;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::{info, warn};
@@ -148,14 +148,14 @@ pub fn run_with(
     Ok(())
 }
 
-fn port(listener: &StdListener) -> u16 {
+fn port(listener: &Sockets) -> u16 {
     listener.local_addr().map_or(0, |address| address.port())
 }
 
 fn bind(
     config: &NodeConfig,
     standing: Option<&zookeeper::Standing>,
-) -> Result<Vec<StdListener>, ServerError> {
+) -> Result<Vec<Sockets>, ServerError> {
     let options = SocketOptions::of(config);
     let bind = |l: &milena_config::Listener| {
         let endpoint = &l.endpoint;
@@ -233,7 +233,7 @@ impl Node {
 
     fn serve(
         mut self,
-        listeners: Vec<StdListener>,
+        listeners: Vec<Sockets>,
         ready: impl FnOnce(&Ready) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<(), ServerError> {
@@ -270,7 +270,7 @@ impl Node {
     fn start_peers(
         &mut self,
         network: &Network,
-        listeners: Vec<StdListener>,
+        listeners: Vec<Sockets>,
     ) -> Result<JoinHandle<()>, ServerError> {
         let mut controllers = Vec::new();
         for (index, listener) in listeners.into_iter().enumerate() {

@@ -1,13 +1,14 @@
 //! Joins or founds a cluster through ZooKeeper before the node starts.
 
 use std::future::Ready;
-use std::net::{IpAddr, TcpListener, ToSocketAddrs};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Instant, Prng};
 use milena_config::NodeConfig;
 use milena_disk::{Disk, OsDisk};
+use milena_web::Sockets;
 use milena_zk_migration::{Addresses, Member, MembershipError, NodeStorage, ZooKeeperStart};
 use milena_zookeeper::{Address, Tree, nodes};
 use tokio::signal::unix::{SignalKind, signal};
@@ -219,7 +220,7 @@ impl Entrance {
 
 /// The address that the machine's name resolves to.
 fn named() -> Option<IpAddr> {
-    let mut found = (host::name(), 0).to_socket_addrs().ok()?;
+    let mut found = milena_web::resolve(&host::name()).ok()?.into_iter();
     found.find_map(|found| Some(found.ip()).filter(|address| !address.is_loopback()))
 }
 
@@ -233,7 +234,7 @@ pub(super) fn controller_port(start: &ZooKeeperStart, kept: Option<u16>) -> u16 
     let wanted = start.controller_ports();
     let all = kept.iter().chain(&wanted).chain(&[0]);
     let free = { all }.find_map(|port| {
-        let listener = TcpListener::bind((host.as_str(), *port)).ok()?;
+        let listener = Sockets::bind(&host, *port).ok()?;
         listener.local_addr().ok()
     });
     let first = kept.or(wanted.first().copied()).unwrap_or_default();

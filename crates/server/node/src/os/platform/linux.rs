@@ -2,29 +2,19 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::time::Duration;
 
 use milena_base::Timestamp;
 use milena_broker::Process;
-use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType};
+use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// Linux reports CPU time in hundredths of a second.
 const TICKS_EACH_SECOND: f64 = 100.0;
 /// A thread with this niceness gets about a tenth of a contended core.
 const NICENESS: i32 = 10;
-
-/// Creates a TCP socket that child processes do not inherit.
-pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
-    Ok(rustix::net::socket_with(
-        family,
-        SocketType::STREAM,
-        SocketFlags::CLOEXEC,
-        None,
-    )?)
-}
 
 /// Sends bytes that more bytes will follow at once, so that they can share a packet.
 pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {

@@ -3,26 +3,18 @@
 use std::fs;
 use std::io;
 use std::mem::MaybeUninit;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use milena_base::Timestamp;
 use milena_broker::Process;
-use rustix::io::FdFlags;
-use rustix::net::{AddressFamily, SendFlags, SocketType};
+use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// The bytes that do not fit into the socket are read again, so one copy is kept small.
 const COPY_BYTES_MAX: usize = 64 * 1024;
 /// macOS reports an unlimited hard limit of open files, but guarantees only `OPEN_MAX`. The JVM uses it too.
 const OPEN_MAX: u64 = 10_240;
-
-/// Creates a TCP socket that child processes do not inherit.
-pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
-    let socket = rustix::net::socket(family, SocketType::STREAM, None)?;
-    rustix::io::fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
-    Ok(socket)
-}
 
 /// Sends bytes that more bytes will follow at once. Here they may get a packet of their own.
 pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
@@ -95,13 +87,14 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::os::fd::AsFd;
 
+    use rustix::net::{AddressFamily, SocketType};
+
     use super::*;
 
     #[test]
     fn a_file_is_sent_completely_through_a_socket_that_fills_up() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let socket = tcp_socket(AddressFamily::INET).unwrap();
-        assert_eq!(rustix::io::fcntl_getfd(&socket), Ok(FdFlags::CLOEXEC));
+        let socket = rustix::net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap();
         rustix::net::sockopt::set_socket_send_buffer_size(&socket, 32 * 1024).unwrap();
         rustix::net::connect(&socket, &listener.local_addr().unwrap()).unwrap();
         let (sender, mut receiver) = (TcpStream::from(socket), listener.accept().unwrap().0);
