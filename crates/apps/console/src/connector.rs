@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use milena_auth::{ForwardedClient, LocalBroker, PLAIN, Principal};
 use milena_client::{Address, Client, ClientConfig, Error, Forwarding};
-use milena_config::{NodeConfig, SecurityProtocol, TLS_STORES};
+use milena_config::{
+    LOGIN_LISTENER, NoLoginListener, NodeConfig, PASSWORD_MECHANISMS, SecurityProtocol, TLS_STORES,
+};
 use milena_tls::ServerTls;
 use milena_web::CurrentTls;
 
-/// The mechanisms that take a user name and a password.
-const BY_PASSWORD: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", PLAIN];
-const LISTENER_KEY: &str = "console.login.listener";
 const MODULES: &str = "org.apache.kafka.common.security";
 /// The console's own name among listeners, for keys such as `listener.name.console.ssl.keystore.location`.
 const CONSOLE: &str = "console";
@@ -89,6 +88,8 @@ pub struct Connector {
     /// In order of preference, and never empty. Either all have users, or there is only one.
     routes: Vec<Route>,
     broker: Arc<dyn LocalBroker>,
+    /// Kept only if the users are anonymous and a listener may begin to require certificates.
+    config: Option<NodeConfig>,
 }
 
 impl Connector {
@@ -97,10 +98,19 @@ impl Connector {
         own: &[Own],
         broker: Arc<dyn LocalBroker>,
     ) -> Result<Connector, String> {
+        check_login_listener(config, &*broker)?;
         let routes = candidates(config, own)?.into_iter();
         let routes = routes.map(|own| Route::new(config, own));
-        let routes = routes.collect::<Result<_, _>>()?;
-        Ok(Connector { routes, broker })
+        let routes: Vec<Route> = routes.collect::<Result<_, _>>()?;
+        let has_tls = own
+            .iter()
+            .any(|own| protocol(config, own) == SecurityProtocol::Ssl);
+        let may_change = has_tls && !routes[0].protocol.has_sasl();
+        Ok(Connector {
+            routes,
+            broker,
+            config: may_change.then(|| config.clone()),
+        })
     }
 
     /// Returns the first listener that reaches every broker. Brokers come and go, so this is decided at each login.
@@ -137,6 +147,12 @@ impl Connector {
     /// Whether users must log in.
     pub fn has_users(&self) -> bool {
         self.routes[0].protocol.has_sasl()
+    }
+
+    /// Fails if a listener has begun to authenticate its clients, so that anonymous users must no longer be served.
+    pub fn check_access(&self) -> Result<(), String> {
+        let config = self.config.as_ref();
+        config.map_or(Ok(()), |config| check_login_listener(config, &*self.broker))
     }
 
     /// The `--bootstrap-server` value for command lines.
@@ -228,15 +244,28 @@ impl Connector {
     }
 }
 
+/// Fails if users would bypass a listener's authentication. `ssl.client.auth` can be set while the node is running.
+fn check_login_listener(config: &NodeConfig, broker: &dyn LocalBroker) -> Result<(), String> {
+    let setting = |listener: Option<&str>, key: &str| {
+        let tls_listener = listener.filter(|_| key.starts_with("ssl."));
+        let current = tls_listener.and_then(|name| broker.tls_setting(name, key).ok());
+        current.unwrap_or_else(|| config.setting(listener, key))
+    };
+    match NoLoginListener::find(setting) {
+        Some(found) => Err(format!("{}. {}", found.reason(), NoLoginListener::REMEDY)),
+        None => Ok(()),
+    }
+}
+
 /// Returns the listeners to use, in order of preference. Listeners with users win, so that no page shows more than a
 /// user may see. Among those the inter-broker listener is the last resort, because it often has only the nodes' users.
 fn candidates<'a>(config: &NodeConfig, own: &'a [Own]) -> Result<Vec<&'a Own>, String> {
     let is_controller = |own: &&Own| config.controller_listener_names().contains(&own.name);
     let mut all = own.iter().filter(|own| !is_controller(own));
-    let chosen = config.text(LISTENER_KEY).unwrap_or_default().trim();
+    let chosen = config.text(LOGIN_LISTENER).unwrap_or_default().trim();
     if !chosen.is_empty() {
         let found = all.find(|own| own.name.eq_ignore_ascii_case(chosen));
-        let missing = || format!("{LISTENER_KEY}={chosen} is not a broker listener of this node");
+        let missing = || format!("{LOGIN_LISTENER}={chosen} is not a broker listener of this node");
         return Ok(vec![found.ok_or_else(missing)?]);
     }
     let has_users = |own: &&Own| protocol(config, own).has_sasl();
@@ -264,7 +293,7 @@ fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
     let enabled = config.at_listener(listener, "sasl.enabled.mechanisms");
     let enabled = enabled.unwrap_or_default();
     let mut enabled = enabled.split(',');
-    enabled.any(|name| BY_PASSWORD.contains(&name.trim()))
+    enabled.any(|name| PASSWORD_MECHANISMS.contains(&name.trim()))
 }
 
 fn properties(own: &Own, protocol: SecurityProtocol) -> BTreeMap<String, String> {

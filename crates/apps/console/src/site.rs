@@ -71,6 +71,9 @@ impl Site {
                 "/console.js" => return file("text/javascript; charset=utf-8", SCRIPT),
                 _ => {}
             }
+            if let Err(reason) = self.connector.check_access() {
+                return Response::text(403, format!("The console is off: {reason}"));
+            }
             self.page(request).await
         })
     }

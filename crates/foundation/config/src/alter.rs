@@ -14,6 +14,7 @@ use crate::key::{Scope, Type, keys};
 use crate::node::NodeConfig;
 use crate::topic::{self, TopicSettings};
 use crate::value::Invalid;
+use crate::{dynamic, startup_only};
 
 /// The longest value of a key, in UTF-16 units, as Java counts.
 pub const VALUE_LENGTH_MAX: usize = 32_767;
@@ -352,6 +353,13 @@ fn check_broker_record(
     key: &str,
     value: Option<&str>,
 ) -> Result<(), Refused> {
+    // A client that is connected to a controller bypasses the checks of the brokers.
+    if !context.forwarded
+        && startup_only::is_new_value(current, key, value)
+        && dynamic::is_never_applied(context.config, key)
+    {
+        return Err(startup_only::refusal(key));
+    }
     let refuse = |message: &str| Err(Refused::config(message));
     match key {
         "min.insync.replicas" if context.elr_enabled && !name.is_empty() => {

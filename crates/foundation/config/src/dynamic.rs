@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 
 use crate::alter::{self, AlterOp, ConfigChanges, ConfigValues, Refused, ResourceType};
 use crate::describe::{Layers, listener_base, synonym_names};
-use crate::dynamic_address::ADVERTISED;
+use crate::dynamic_address::{ADVERTISED, DYNAMIC_ADDRESS};
 use crate::java;
 use crate::key::{Key, Scope, Support, Type, Update, keys};
 use crate::node::{ConfigError, NodeConfig, Warning};
 use crate::properties::Properties;
+use crate::startup_only::{self, is_new_value};
 use crate::value::Value;
 
 /// Keys that Kafka can change while it is running, and this node cannot. For the listeners it would have to open and close
@@ -92,6 +93,13 @@ impl Layers {
             )?;
         }
         self.check_built(changes)?;
+        for (name, value) in changes {
+            if is_new_value(current, name, value.as_deref())
+                && self.fixed.reads_only_at_startup(name)
+            {
+                return Err(startup_only::refusal(name));
+            }
+        }
         let layers: [&ConfigValues; 2] = if one_broker {
             [&self.dynamic_default, &new]
         } else {
@@ -230,6 +238,12 @@ fn usable(
         } else {
             check_types(&single).err().map(|refused| refused.message)
         };
+        // The value is still described, because `kafka-configs` deletes only what it can see.
+        if why.is_none() && layers.fixed.reads_only_at_startup(name) {
+            warnings.push(Warning(format!(
+                "dynamic config {name} has no effect: set it in the properties file, and delete it with kafka-configs"
+            )));
+        }
         match why {
             None => drop(usable.insert(name.clone(), value.clone())),
             Some(why) => warnings.push(Warning(format!("dynamic config {name} ignored: {why}"))),
@@ -270,6 +284,17 @@ fn check_types(configs: &ConfigValues) -> Result<(), Refused> {
 fn is_read_only(layers: &Layers, name: &str) -> bool {
     let key = keys(Scope::Broker).get(name);
     key.is_some_and(|key| !key.is_dynamic()) && !layers.is_dynamic_address(name)
+}
+
+/// Whether no broker applies a dynamic value of this name. `config` is the controller's.
+pub(crate) fn is_never_applied(config: &NodeConfig, name: &str) -> bool {
+    let is_read_only = keys(Scope::Broker)
+        .get(name)
+        .is_some_and(|key| !key.is_dynamic());
+    let is_dynamic_address = name == ADVERTISED && config.boolean(DYNAMIC_ADDRESS);
+    (is_read_only && !is_dynamic_address)
+        || FIXED_WHILE_RUNNING.contains(&name)
+        || startup_only::is_startup_only(name, |key| config.text(key))
 }
 
 /// The keys of a TLS listener's stores.

@@ -12,6 +12,7 @@
 
 mod accessors;
 pub mod alter;
+mod anonymous_access;
 mod authorizer;
 mod check;
 mod client_metrics;
@@ -34,6 +35,7 @@ mod release;
 mod reporters;
 mod rules;
 mod sasl;
+mod startup_only;
 mod system_properties;
 mod text;
 mod topic;
@@ -41,6 +43,7 @@ mod url;
 mod value;
 mod zookeeper_guard;
 
+pub use anonymous_access::{LOGIN_LISTENER, NoLoginListener, PASSWORD_MECHANISMS};
 pub use check::Allowed;
 pub use client_metrics::{ClientMatch, ClientMetricsSettings};
 pub use container_network::ContainerNetwork;
@@ -59,6 +62,7 @@ pub use providers::{LookupError, ProviderError, Sources};
 pub use proxy::Proxy;
 pub use release::ReleaseDelays;
 pub use sasl::is_default_login_class;
+pub use startup_only::is_startup_only;
 pub use system_properties::{IgnoredProperty, SystemProperties, TrustStore};
 pub use text::{EncodingError, settings_text};
 pub use topic::{CleanupPolicy, CompressionType, TimestampType, TopicSettings};
