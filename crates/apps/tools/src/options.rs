@@ -97,19 +97,20 @@ impl Spec {
             spec: *self,
             given: BTreeMap::new(),
             order: Vec::new(),
+            operands: Vec::new(),
             count: args.len(),
         };
         let mut args = args.iter().peekable();
         while let Some(arg) = args.next() {
             if arg == "--" {
+                options.operands.extend(args.cloned());
                 break;
             }
-            let Some(text) = arg.strip_prefix("--").or(arg.strip_prefix('-')) else {
+            let text = arg.strip_prefix("--").or(arg.strip_prefix('-'));
+            let Some(text) = text.filter(|text| !text.is_empty()) else {
+                options.operands.push(arg.clone());
                 continue;
             };
-            if text.is_empty() {
-                continue;
-            }
             let (name, mut value) = match text.split_once('=') {
                 Some((name, value)) => (name, Some(value.to_string())),
                 None => (text, None),
@@ -207,6 +208,8 @@ pub struct Options {
     given: BTreeMap<&'static str, Vec<Option<String>>>,
     /// Names in the order in which they were given.
     order: Vec<&'static str>,
+    /// The arguments that are neither flags nor their values.
+    operands: Vec<String>,
     count: usize,
 }
 
@@ -223,6 +226,19 @@ impl Options {
     pub fn has(&self, name: &str) -> bool {
         debug_assert!(self.spec.flag(name).is_some(), "{name} is not an option");
         self.given.contains_key(name)
+    }
+
+    pub fn operands(&self) -> &[String] {
+        &self.operands
+    }
+
+    /// Kafka's tools ignore operands. Milena's own commands must not: `decommission --broker 4 5` would remove one
+    /// broker only, and `restore -c FILE dry-run` would restore.
+    pub fn refuse_operands(&self) -> Result<(), String> {
+        match self.operands.first() {
+            Some(operand) => Err(format!("Unexpected argument {operand}")),
+            None => Ok(()),
+        }
     }
 
     /// The flags in the order in which they were given.

@@ -31,13 +31,24 @@ impl From<String> for Stop {
     }
 }
 
-/// The value of `--config` or `-c`. If both are missing or `--help` is given, the tool stops with its help.
+/// Handles `--help` for a command that Kafka does not have: the help goes to stdout, and the status is 0.
+pub fn own_help(options: &Options) -> Result<(), Stop> {
+    if options.has("help") {
+        let spec = options.spec();
+        out(format_args!("{}\n{}", spec.about, spec.usage()));
+        return Err(Stop::Status(0));
+    }
+    Ok(())
+}
+
+/// The value of `--config` or `-c`. The command stops if both are missing, or if there is `--help` or an operand.
 pub fn config_path(options: &Options) -> Result<&str, Stop> {
+    own_help(options)?;
+    options.refuse_operands()?;
     let path = options
         .value("config")?
         .or(options.value(CONFIG_SHORT.name)?);
-    path.filter(|_| !options.has("help"))
-        .ok_or_else(|| Stop::Usage(options.spec().about.into()))
+    path.ok_or_else(|| Stop::Usage(options.spec().about.into()))
 }
 
 /// Prints why a tool has stopped, and returns the exit status.

@@ -11,9 +11,7 @@ use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, Sta
 use milena_client::Client;
 
 use crate::connect;
-use crate::options::{
-    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
-};
+use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value};
 use crate::progress;
 use crate::say::{Stop, err, out};
 
@@ -151,34 +149,13 @@ fn prepare(spec: &Spec, args: &[String]) -> Result<(Command, Client), Stop> {
         out(format_args!("{}\n{}", spec.about, spec.usage()));
         return Err(Stop::Status(0));
     }
-    let command = Command::parse(&options, args)?;
+    let command = Command::parse(&options)?;
     Ok((command, connect::open(&connect::of_flags(&options)?)?))
 }
 
-/// Kafka's parser ignores such an argument, which would make `decommission --broker 4 5` remove one broker only.
-fn stray_argument<'a>(spec: &Spec, args: &'a [String]) -> Option<&'a String> {
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        let name = arg.trim_start_matches('-');
-        if name == arg || name.is_empty() {
-            return Some(arg);
-        }
-        if spec
-            .flags
-            .iter()
-            .any(|flag| flag.name == name && matches!(flag.arg, Arg::Required(_)))
-        {
-            args.next();
-        }
-    }
-    None
-}
-
 impl Command {
-    fn parse(options: &Options, args: &[String]) -> Result<Command, String> {
-        if let Some(arg) = stray_argument(options.spec(), args) {
-            return Err(format!("Unexpected argument {arg}"));
-        }
+    fn parse(options: &Options) -> Result<Command, String> {
+        options.refuse_operands()?;
         options.require(&["bootstrap-server"])?;
         let actions = [
             ("execute", Action::Execute),
@@ -378,7 +355,7 @@ mod tests {
     fn parse(spec: &Spec, line: &str) -> Result<Command, String> {
         let line = format!("--bootstrap-server h:1 {line}");
         let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-        Command::parse(&spec.parse(&args)?, &args)
+        Command::parse(&spec.parse(&args)?)
     }
 
     #[test]

@@ -41,7 +41,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         [path] if !path.starts_with('-') => of_file(path)?,
         _ => {
             let options = SPEC.parse(args)?;
-            if options.has("help") || !options.has("bootstrap-server") {
+            say::own_help(&options)?;
+            options.refuse_operands()?;
+            if !options.has("bootstrap-server") {
                 return Err(Stop::Usage(SPEC.about.into()));
             }
             let client = connect::open(&connect::of_flags(&options)?)?;

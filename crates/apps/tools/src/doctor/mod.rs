@@ -17,9 +17,7 @@ use milena_client::Error;
 use milena_config::{NodeConfig, SecurityProtocol};
 
 use crate::connect::{self, Properties};
-use crate::options::{
-    Arg, BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value,
-};
+use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value};
 use crate::say::{self, Stop, err, out};
 use crate::settings;
 use checks::ports::local_host;
@@ -76,7 +74,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let node: Option<i32> = options.number("safe-to-stop")?;
     let mut report = Report::default();
     let server = options.value("bootstrap-server")?.map(str::to_owned);
-    let server = match (file(args)?, server) {
+    let server = match (file(&options)?, server) {
         (Some(path), server) => {
             let found = check_file(path, &options, &mut report)?;
             server.or(found)
@@ -130,25 +128,13 @@ fn client_settings(server: String, options: &Options) -> Result<Settings, String
 }
 
 /// Returns the positional argument.
-fn file(args: &[String]) -> Result<Option<&str>, String> {
-    let mut found = None;
-    let mut args = args.iter();
-    while let Some(arg) = args.next() {
-        let Some(flag) = arg.strip_prefix('-') else {
-            if let Some(first) = found.replace(arg.as_str()) {
-                return Err(format!(
-                    "Only one file can be checked, but both {first} and {arg} were given."
-                ));
-            }
-            continue;
-        };
-        let name = flag.trim_start_matches('-');
-        let takes_value = |flag: &Flag| flag.name == name && matches!(flag.arg, Arg::Required(_));
-        if SPEC.flags.iter().any(takes_value) {
-            args.next();
-        }
+fn file(options: &Options) -> Result<Option<&str>, String> {
+    match options.operands() {
+        [first, second, ..] => Err(format!(
+            "Only one file can be checked, but both {first} and {second} were given."
+        )),
+        operands => Ok(operands.first().map(String::as_str)),
     }
-    Ok(found)
 }
 
 fn command_config(options: &Options) -> Result<Properties, String> {
@@ -194,6 +180,7 @@ fn check_file(
         }
     };
     checks::properties::check(&config, &warnings, report);
+    checks::services::of_file(&config, report);
     checks::remote_storage::check(&config, &milena_object_store::environment(), report);
     let server = match Server::of(&config) {
         Ok(server) => server,

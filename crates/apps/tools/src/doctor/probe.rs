@@ -1,6 +1,7 @@
 //! Fetches the details of one broker that a snapshot lacks: its listeners, certificates, metrics, open transactions and
 //! largest timestamps.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use milena_admin::Snapshot;
@@ -12,6 +13,7 @@ use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{ApiKey, DescribeProducersRequest, ListOffsetsRequest, Str};
 use milena_tls::Certificate;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -44,6 +46,8 @@ pub type Partial<T> = Probed<Vec<Probed<T>>>;
 pub struct ProbedListener {
     pub listener: Listener,
     pub is_reachable: bool,
+    /// The host has IPv4 addresses, but only an IPv6 address accepts connections.
+    pub refuses_ipv4: bool,
     /// `None` if the listener has no TLS or is unreachable.
     pub certificates: Option<Probed<Vec<Certificate>>>,
 }
@@ -153,11 +157,21 @@ async fn probe_listener(listener: Listener, deadline: Instant) -> ProbedListener
     } else {
         None
     };
+    let refuses_ipv4 =
+        is_reachable && timeout_at(deadline, refuses_ipv4(&listener.address)).await == Ok(true);
     ProbedListener {
         listener,
         is_reachable,
+        refuses_ipv4,
         certificates,
     }
+}
+
+/// Java's clients try only the IPv4 addresses of a host that has both kinds.
+async fn refuses_ipv4(address: &Address) -> bool {
+    let found = lookup_host((address.host.as_str(), address.port)).await;
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = found.into_iter().flatten().partition(SocketAddr::is_ipv4);
+    !ipv4.is_empty() && !ipv6.is_empty() && TcpStream::connect(&ipv4[..]).await.is_err()
 }
 
 fn partition_error(code: i16) -> Probed<()> {

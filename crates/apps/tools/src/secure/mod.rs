@@ -81,10 +81,8 @@ pub fn main(args: &[String]) -> i32 {
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    if options.has("help") {
-        return Err(Stop::Usage(SPEC.about.into()));
-    }
-    if let Some(word) = args.first().filter(|word| !word.starts_with('-')) {
+    say::own_help(&options)?;
+    if let Some(word) = options.operands().first() {
         let text = format!("{word} is not an option: specify the hosts with --nodes");
         return Err(Stop::Message(text));
     }

@@ -31,7 +31,29 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
             );
         }
     }
+    ipv6_only(cluster, report);
     other_listeners(cluster, report);
+}
+
+fn ipv6_only(cluster: &Cluster, report: &mut Report) {
+    for (id, probe) in &cluster.probes {
+        for probed in probe
+            .listeners
+            .iter()
+            .flatten()
+            .filter(|probed| probed.refuses_ipv4)
+        {
+            let address = &probed.listener.address;
+            report.problem(
+                ABOUT,
+                format!(
+                    "Broker {id} accepts connections to {address} only over IPv6, but Java clients use the IPv4 \
+                     address of that host."
+                ),
+                "Use that host name in its listeners, or advertise the IPv6 address, and restart it.",
+            );
+        }
+    }
 }
 
 /// Whether a broker without `advertised.listeners` sees a different address than its clients use.

@@ -10,6 +10,7 @@ mod groups;
 pub mod ports;
 pub mod properties;
 pub mod remote_storage;
+pub mod services;
 mod timestamps;
 pub mod transactions;
 
@@ -32,6 +33,8 @@ pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Repo
     files::check(cluster, report);
     groups::check(cluster, report);
     properties::overridden(cluster, command, report);
+    properties::stored_without_effect(cluster, command, report);
+    services::check(cluster, report);
     missing_metrics(cluster, report);
 }
 

@@ -18,7 +18,10 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
         if port == 0 {
             continue;
         }
-        let is_listening = is_listening(host, port);
+        let is_listening = match server {
+            Server::Stopped => is_taken(host, port),
+            Server::Running(_) => is_listening(host, port),
+        };
         match (server, is_listening) {
             (Server::Stopped, true) => report.problem(
                 ABOUT,
@@ -33,6 +36,46 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
             _ => {}
         }
     }
+    if server == Server::Stopped {
+        http_ports(config, report);
+    }
+}
+
+/// The node starts without a service whose port is in use.
+fn http_ports(config: &NodeConfig, report: &mut Report) {
+    for key in [
+        "console.listener",
+        "metrics.listener",
+        "schema.registry.listener",
+    ] {
+        let address = config
+            .text(key)
+            .unwrap_or_default()
+            .trim()
+            .trim_end_matches('/');
+        let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+        let Some((host, port)) = address.rsplit_once(':') else {
+            continue;
+        };
+        let host = local_host(host.trim_matches(['[', ']']));
+        if let Some(port) = port.parse().ok().filter(|port| is_taken(host, *port)) {
+            report.advice(
+                ABOUT,
+                format!("Port {port} of {key} is in use by another program, so the node would start without that service."),
+                format!("`{}` shows which. Stop that program, or change {key}.", owner_command(port)),
+            );
+        }
+    }
+}
+
+/// A listener on `localhost` needs both loopback addresses, even if the hosts file has only one.
+fn is_taken(host: &str, port: u16) -> bool {
+    let hosts: &[&str] = if host.eq_ignore_ascii_case("localhost") {
+        &["127.0.0.1", "::1"]
+    } else {
+        &[host]
+    };
+    port != 0 && hosts.iter().any(|host| is_listening(host, port))
 }
 
 /// The command that shows which program listens on a port.
@@ -85,5 +128,25 @@ mod tests {
         drop(taken);
         assert_eq!(messages(Server::Stopped), None);
         assert!(messages(Server::Running(7)).is_some());
+    }
+
+    #[test]
+    fn localhost_needs_both_loopback_addresses() {
+        // A machine may have no IPv6.
+        for other in ["127.0.0.1:0", "[::1]:0"]
+            .into_iter()
+            .flat_map(TcpListener::bind)
+        {
+            let port = other.local_addr().unwrap().port();
+            let text = format!(
+                "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.voters=2@localhost:1\n\
+                 listeners=PLAINTEXT://localhost:{port}\nschema.registry.listener=http://localhost:{port}\n"
+            );
+            let properties = Properties::parse(text.as_bytes()).unwrap();
+            let (config, _) = NodeConfig::from_properties(&properties).unwrap();
+            let mut report = Report::default();
+            check(&config, Server::Stopped, &mut report);
+            assert_eq!(report.findings.len(), 2, "{report:?}");
+        }
     }
 }

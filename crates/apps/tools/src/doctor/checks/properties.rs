@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, keys};
+use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, is_startup_only, keys};
 
 use crate::doctor::cluster::Cluster;
 use milena_admin::health::{CommandLine, Report, abbreviated};
@@ -129,6 +129,41 @@ pub fn overridden(cluster: &Cluster, command: CommandLine<'_>, report: &mut Repo
                 abbreviated(&brokers)
             ),
             format!("To apply the file's value, run `{delete}`."),
+        );
+    }
+}
+
+/// Reports dynamic configs that brokers read only from their properties files.
+pub fn stored_without_effect(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
+    let mut found = BTreeSet::new();
+    for broker in cluster.snapshot.brokers.values() {
+        let Ok(configs) = &broker.configs else {
+            continue;
+        };
+        for (name, config) in &configs.0 {
+            let entity = match config.config_source {
+                id if id == ConfigSource::DynamicDefaultBroker.id() => {
+                    "--entity-default".to_owned()
+                }
+                id if id == ConfigSource::DynamicBroker.id() => {
+                    format!("--entity-name {}", broker.id)
+                }
+                _ => continue,
+            };
+            if is_startup_only(name, |key| configs.value(key)) {
+                found.insert((name, entity));
+            }
+        }
+    }
+    for (key, entity) in found {
+        let arguments = format!("--alter --entity-type brokers {entity} --delete-config {key}");
+        report.advice(
+            ABOUT,
+            format!("The dynamic config {key} has no effect: Milena reads it only from the properties file."),
+            format!(
+                "Set it in that file and restart the broker. Then run `{}`.",
+                command("kafka-configs", &arguments)
+            ),
         );
     }
 }
