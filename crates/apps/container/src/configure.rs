@@ -10,7 +10,8 @@ use milena_zk_migration::ZooKeeperStart;
 use crate::bitnami::Bitnami;
 use crate::variables::{Environment, Image, Keys, get, overrides};
 use crate::{
-    bitnami_volume, commands, data_dir, defaults, file, ignored, secrets, warn, zookeeper,
+    bitnami_volume, commands, data_dir, defaults, file, ignored, retention, secrets, warn,
+    zookeeper,
 };
 
 /// The console, which requires a login, and the metrics listen on all addresses, so that their ports can be published.
@@ -79,6 +80,11 @@ fn uses_variables(image: Image) -> Result<bool, String> {
 fn build(image: Image, environment: &Environment) -> Result<(Keys, Vec<String>), String> {
     let mut keys = user_keys(image, environment)?;
     let mut warnings = Vec::new();
+    let mut reported = environment.clone();
+    for applied in retention::apply_longest(&mut keys, environment) {
+        reported.remove(&applied.variable);
+        warnings.push(applied.warning);
+    }
     zookeeper::remove_if_embedded(&mut keys, &mut warnings);
     let uses_variables = uses_variables(image)?;
     if uses_variables {
@@ -96,8 +102,8 @@ fn build(image: Image, environment: &Environment) -> Result<(Keys, Vec<String>),
     warnings.extend(secrets::resolve(&mut keys, Path::new(secrets::DIR))?);
     open_web_listeners(&mut keys);
     warnings.extend(set_log_dirs(&mut keys, image, environment)?);
-    warnings.extend(ignored::variables(image, environment, &consumed));
-    warnings.extend(ignored::files(image, environment, &keys));
+    warnings.extend(ignored::variables(image, &reported, &consumed));
+    warnings.extend(ignored::files(image, &reported, &keys));
     Ok((keys, warnings))
 }
 

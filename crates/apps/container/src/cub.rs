@@ -13,7 +13,7 @@ use milena_zk_migration::ZooKeeperStart;
 use crate::Binary;
 
 const USAGE: &str =
-    "cub kafka-ready (-b HOST:PORT | -z ZOOKEEPER) [-c client.properties] BROKERS SECONDS\n";
+    "USAGE: cub kafka-ready (-b HOST:PORT | -z ZOOKEEPER) [-c client.properties] BROKERS SECONDS\n";
 const ZOOKEEPER: &str = "zookeeper.connect";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -26,6 +26,10 @@ struct ReadyCheck {
 /// Runs `cub ARGS`.
 pub fn start(binary: Binary, args: &[OsString]) -> ExitCode {
     let args: Vec<&str> = args.iter().filter_map(|arg| arg.to_str()).collect();
+    if args.iter().any(|arg| matches!(*arg, "--help" | "-h")) {
+        milena_tools::out(USAGE);
+        return ExitCode::SUCCESS;
+    }
     let check = match parse(&args) {
         Ok(check) => check,
         Err(error) => {

@@ -4,10 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use crate::variables::{Environment, Image, kafka_variables};
-use crate::{bitnami_volume, configure, data_dir, file, published};
+use crate::{bitnami_volume, configure, data_dir, evidence, file, published};
 
 /// The variable that overrides the decision.
 pub const IMAGE: &str = "MILENA_IMAGE";
+/// Data, a volume or a file at an image's path counts as this many variables, so it outweighs a stray one.
+const PATH_WEIGHT: usize = 2;
 
 pub fn image(environment: &Environment) -> Result<Image, String> {
     if let Some(name) = environment.get(IMAGE).filter(|name| !name.is_empty()) {
@@ -30,7 +32,13 @@ pub fn image(environment: &Environment) -> Result<Image, String> {
         )
     };
     let is_in_use = |image: Image| uses_log_dirs(image, environment, &mounts, has_bitnami_file);
-    let image = decide(environment, uses_bitnami, evidence, is_in_use);
+    let mut image = decide(environment, uses_bitnami, evidence, is_in_use);
+    if image == Image::Bitnami && !uses_bitnami {
+        let rival = stronger_than_bitnami(environment, evidence);
+        image = rival
+            .filter(|rival| !abandons_data(*rival, environment, &mounts))
+            .unwrap_or(image);
+    }
     if !has_bitnami_file {
         check_access_variables(image, environment)?;
     }
@@ -89,6 +97,45 @@ fn decide(
     }
 }
 
+/// Returns the image of the file without bitnami's variables, if there is more evidence for it than for bitnami's.
+fn stronger_than_bitnami(
+    environment: &Environment,
+    at_paths: impl Fn(Image) -> (bool, bool, bool),
+) -> Option<Image> {
+    if evidence::requires_bitnami(environment) {
+        return None;
+    }
+    let rival = decide(
+        &evidence::without_bitnami(environment),
+        false,
+        &at_paths,
+        |_| false,
+    );
+    let paths = <[bool; 3]>::from(at_paths(rival))
+        .into_iter()
+        .filter(|found| *found);
+    let weight = evidence::for_others(environment) + PATH_WEIGHT * paths.count();
+    (weight > evidence::for_bitnami(environment)).then_some(rival)
+}
+
+/// Whether the variables name directories that are in use under bitnami's rules, and that `rival` would not open as
+/// the same node. Earlier releases chose bitnami's rules for any file with one of its variables.
+fn abandons_data(rival: Image, environment: &Environment, mounts: &str) -> bool {
+    let identity = |image: Image| {
+        let keys = configure::user_keys(image, environment).unwrap_or_default();
+        let node = keys.get("node.id").or(keys.get("broker.id")).cloned();
+        let dirs = data_dir::log_dirs(&keys, image, environment);
+        (dirs, keys.get("metadata.log.dir").cloned(), node)
+    };
+    let (own, other) = (identity(Image::Bitnami), identity(rival));
+    let has_data = own
+        .0
+        .as_ref()
+        .is_ok_and(|dirs| data_dir::any_formatted(dirs));
+    let has_volume = || uses_log_dirs(Image::Bitnami, environment, mounts, true);
+    (has_data && own != other) || (own.0 != other.0 && has_volume())
+}
+
 /// Whether the listeners or the mode are set in a spelling that only bitnami's image reads.
 fn has_bitnami_setup(environment: &Environment) -> bool {
     let names = [
@@ -105,7 +152,7 @@ fn has_bitnami_setup(environment: &Environment) -> bool {
 /// Fails if the rules that were guessed would drop an authorizer or client authentication, because a wrong guess must
 /// not open the node.
 fn check_access_variables(image: Image, environment: &Environment) -> Result<(), String> {
-    if has_bitnami_setup(environment) {
+    if image == Image::Bitnami && has_bitnami_setup(environment) {
         return Ok(());
     }
     for (variable, name, value) in kafka_variables(environment) {
@@ -180,6 +227,85 @@ mod tests {
             let image = decide(&pairs(variables), false, evidence, |_| false);
             assert_eq!(image, expected, "{variables} {at_apache:?}");
         }
+    }
+
+    #[test]
+    fn the_stronger_evidence_decides_between_the_spellings() {
+        use Image::{Apache, Wurstmeister};
+        let confluent = "CLUSTER_ID=a KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=A://:1 KAFKA_LOG_RETENTION_MS=-1";
+        let classic = "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ZOOKEEPER_CONNECT=z";
+        let shared = "KAFKA_BROKER_ID=1 KAFKA_ZOOKEEPER_CONNECT=z KAFKA_CREATE_TOPICS=a:1:1";
+        for (file, more, at_apache, expected) in [
+            (
+                confluent,
+                "ALLOW_PLAINTEXT_LISTENER=yes",
+                NOTHING,
+                Some(Apache),
+            ),
+            (confluent, "KAFKA_ENABLE_KRAFT=yes", NOTHING, Some(Apache)),
+            (
+                confluent,
+                "KAFKA_CFG_NUM_PARTITIONS=3",
+                NOTHING,
+                Some(Apache),
+            ),
+            (
+                confluent,
+                "KAFKA_CFG_ZOOKEEPER_CONNECT=z",
+                NOTHING,
+                Some(Apache),
+            ),
+            (
+                confluent,
+                "KAFKA_CFG_ADVERTISED_LISTENERS=A://a:1",
+                NOTHING,
+                None,
+            ),
+            (
+                confluent,
+                "KAFKA_CFG_AUTHORIZER_CLASS_NAME=A",
+                NOTHING,
+                None,
+            ),
+            (
+                confluent,
+                "KAFKA_CFG_A=1 KAFKA_CLIENT_PASSWORDS=a",
+                NOTHING,
+                None,
+            ),
+            (
+                classic,
+                "ALLOW_PLAINTEXT_LISTENER=yes",
+                NOTHING,
+                Some(Wurstmeister),
+            ),
+            (shared, "ALLOW_PLAINTEXT_LISTENER=yes", NOTHING, None),
+            (shared, "KAFKA_CFG_NUM_PARTITIONS=3", VOLUME, Some(Apache)),
+            ("", "ALLOW_PLAINTEXT_LISTENER=yes", FILE, Some(Apache)),
+        ] {
+            let at_paths = |image: Image| if image == Apache { at_apache } else { NOTHING };
+            let image = stronger_than_bitnami(&pairs(&format!("{file} {more}")), at_paths);
+            assert_eq!(image, expected, "{file} {more}");
+        }
+    }
+
+    #[test]
+    fn data_that_was_written_under_bitnamis_rules_is_not_abandoned() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().display();
+        let abandons = |text: String| abandons_data(Image::Apache, &pairs(&text), "");
+        assert!(!abandons(format!("KAFKA_CFG_LOG_DIRS={dir}")));
+        std::fs::write(home.path().join("meta.properties"), "").unwrap();
+        assert!(abandons(format!("KAFKA_CFG_LOG_DIRS={dir}")));
+        assert!(abandons(format!(
+            "KAFKA_LOG_DIRS={dir} KAFKA_CFG_NODE_ID=5"
+        )));
+        assert!(abandons(format!(
+            "KAFKA_LOG_DIRS={dir} KAFKA_METADATA_LOG_DIR=/other"
+        )));
+        assert!(!abandons(format!(
+            "KAFKA_LOG_DIRS={dir} KAFKA_CFG_NUM_PARTITIONS=3"
+        )));
     }
 
     #[test]

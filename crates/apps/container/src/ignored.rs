@@ -74,6 +74,13 @@ pub fn variables(
                     image.name()
                 ));
             }
+            None if image != Image::Bitnami && name.starts_with("CFG_") => {
+                warnings.push(format!(
+                    "{variable} is ignored: {} reads {}",
+                    image.name(),
+                    variable.replacen("CFG_", "", 1)
+                ));
+            }
             None if name == "ENABLE_KRAFT" && selects_mode_in_use(value, &keys) => {}
             None => unused.push(variable),
         }
@@ -188,5 +195,11 @@ mod tests {
             "these variables have no effect: KAFKA_HEAP_OPTS, KAFKA_QUEUED_MAX_REQUESTS, KAFKA_X_COMMAND",
         ];
         assert_eq!(warnings(Image::Apache, text), expected);
+        let expected =
+            ["KAFKA_CFG_NUM_PARTITIONS is ignored: apache/kafka reads KAFKA_NUM_PARTITIONS"];
+        assert_eq!(
+            warnings(Image::Apache, "KAFKA_CFG_NUM_PARTITIONS=2"),
+            expected
+        );
     }
 }

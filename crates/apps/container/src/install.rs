@@ -86,14 +86,16 @@ const PACKAGE_DATA: &str = "\n# The data directory. Format it before the first s
 
 /// `defaults` is the configuration of a broker that starts without a properties file.
 pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
+    if args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        milena_tools::out(USAGE);
+        return ExitCode::SUCCESS;
+    }
     let done = match args {
-        [dir] if !dir.to_string_lossy().starts_with('-') => install_into(Path::new(dir)),
+        [.., last] if last.to_string_lossy().starts_with('-') => return refuse(),
+        [dir] => install_into(Path::new(dir)),
         [flag, root] if flag == "--image" => image(Path::new(root)),
         [flag, root] if flag == "--package" => package(Path::new(root), defaults),
-        _ => {
-            milena_tools::err(USAGE);
-            return ExitCode::from(2);
-        }
+        _ => return refuse(),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -102,6 +104,11 @@ pub fn start(args: &[OsString], defaults: &str) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn refuse() -> ExitCode {
+    milena_tools::err(USAGE);
+    ExitCode::from(2)
 }
 
 fn install_into(dir: &Path) -> Result<(), String> {

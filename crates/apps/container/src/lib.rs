@@ -18,6 +18,7 @@ pub mod cub;
 mod data_dir;
 mod defaults;
 mod detect;
+mod evidence;
 mod file;
 mod format;
 mod health;
@@ -32,8 +33,10 @@ mod prepare;
 mod published;
 pub mod ready;
 mod replication;
+mod retention;
 mod secrets;
 mod topics;
+mod usage;
 mod variables;
 mod zookeeper;
 
@@ -47,6 +50,10 @@ use variables::Environment;
 
 /// Runs `milena container ARGS`.
 pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
+    if args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        milena_tools::out(usage::USAGE);
+        return ExitCode::SUCCESS;
+    }
     if cfg!(not(target_os = "linux")) {
         milena_tools::err(
             "milena container: this is the entry point of the Linux image; run `milena` instead\n",
@@ -59,6 +66,13 @@ pub fn start(binary: Binary, args: Vec<OsString>) -> ExitCode {
     let args: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
     let args: Vec<&str> = args.iter().map(|arg| &**arg).collect();
     let task = variables::apply_arguments(&args, &mut environment);
+    if !usage::is_valid(&task) {
+        milena_tools::err(format_args!(
+            "milena container: unknown arguments: {}; see --help\n",
+            task.join(" ")
+        ));
+        return ExitCode::from(2);
+    }
     let result = match task[..] {
         ["create-topics", address] => Ok(exit_code(topics::create(binary, &environment, address))),
         ["health"] => health::check(binary).map(|()| ExitCode::SUCCESS),
@@ -100,12 +114,6 @@ fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<ExitC
             format::back_to_zookeeper(binary, task, &file).map(exit_code)
         }
         _ => {
-            if !task.is_empty() {
-                warn(&format!(
-                    "unknown arguments are ignored: {}",
-                    task.join(" ")
-                ));
-            }
             let file = configure::write(image, environment)?;
             launch::serve(binary, image, environment, &file)
         }

@@ -14,16 +14,22 @@ const ADDRESS_CHANGED: &str = "Checking need to trigger auto leader balancing";
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Prints the lines, if the entry point started this server. The server calls this when it is ready. `advertised`
-/// returns its current addresses.
+/// Whether the entry point started this process.
+pub fn is_container() -> bool {
+    std::env::var_os(prepare::PREPARED).is_some()
+}
+
+/// The line with which Apache Kafka ends its start.
+pub fn started_line(node: i32) -> String {
+    format!("[KafkaRaftServer nodeId={node}] Kafka Server started")
+}
+
+/// Prints the lines of a container whose server is ready. `advertised` returns the server's current addresses.
 pub fn announce(
     config: &NodeConfig,
     print: fn(&str),
     advertised: impl Fn() -> Vec<Endpoint> + Send + 'static,
 ) {
-    if std::env::var_os(prepare::PREPARED).is_none() {
-        return;
-    }
     let node = config.node_id().0;
     print(&format!(
         "[BrokerLifecycleManager id={node}] Transitioning from RECOVERY to RUNNING."
@@ -31,9 +37,7 @@ pub fn announce(
     print(&format!(
         "[KafkaServer id={node}] started (kafka.server.KafkaServer)"
     ));
-    print(&format!(
-        "[KafkaRaftServer nodeId={node}] Kafka Server started"
-    ));
+    print(&started_line(node));
     if !config.boolean(DYNAMIC_ADDRESS) {
         return;
     }

@@ -167,7 +167,8 @@ impl Image {
             let key = key.replace("sasl.ssl", "sasl_ssl");
             return Some(key.replace("sasl.plaintext", "sasl_plaintext"));
         }
-        let is_key = !NON_KEYS.contains(&name) && !name.ends_with("_COMMAND");
+        let is_key =
+            !NON_KEYS.contains(&name) && !name.ends_with("_COMMAND") && !name.starts_with("CFG_");
         is_key.then(|| dotted(name))
     }
 }
@@ -185,7 +186,10 @@ pub fn apply_arguments<'a>(args: &[&'a str], environment: &mut Environment) -> V
             }
             None => ("", arg),
         };
-        match setting.split_once('=') {
+        match setting
+            .split_once('=')
+            .filter(|_| !setting.starts_with('-'))
+        {
             Some((name, value)) => {
                 _ = environment.insert(format!("{prefix}{name}"), value.to_owned())
             }
