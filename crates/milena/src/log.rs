@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::io::{IsTerminal, Write, stderr, stdout};
+use std::os::fd::{AsFd, BorrowedFd};
 
 use milena_broker::{Loggers, present_targets};
 use serde_json::json;
@@ -64,6 +65,13 @@ impl Log {
             |text| say(&text)
         }
     }
+}
+
+/// Whether standard output and standard error lead to different places, so that a line on one is missing on the other.
+pub fn has_separate_streams() -> bool {
+    let identity =
+        |stream: BorrowedFd<'_>| rustix::fs::fstat(stream).map(|it| (it.st_dev, it.st_ino));
+    identity(stdout().as_fd()) != identity(stderr().as_fd())
 }
 
 fn say(line: &dyn Display) {

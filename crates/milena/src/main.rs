@@ -62,7 +62,7 @@ fn main() -> ExitCode {
             out(help());
             ExitCode::SUCCESS
         }
-        "completion" => completion(&args),
+        "completion" => own(completion, &args),
         "container" => milena_container::start(BINARY, args),
         "balance" => own(milena_tools::balance::balance, &args),
         "decommission" => own(milena_tools::balance::decommission, &args),
@@ -77,6 +77,12 @@ fn main() -> ExitCode {
         CUB => cub::start(BINARY, &args),
         tool if milena_tools::NAMES.contains(&tool) => {
             ExitCode::from(run_tool(tool, args).clamp(0, 255) as u8)
+        }
+        file if file.ends_with(".properties") || std::path::Path::new(file).is_file() => {
+            err(format_args!(
+                "milena: to start a server with this file, run `milena {SERVER_START} {name}`\n"
+            ));
+            ExitCode::from(2)
         }
         other => {
             err(format_args!(
@@ -97,24 +103,31 @@ fn run_tool(name: &str, args: Vec<OsString>) -> i32 {
 
 /// Runs a Milena-specific command.
 fn own(command: fn(&[String]) -> i32, args: &[OsString]) -> ExitCode {
-    let args = args.iter().map(|arg| arg.to_string_lossy().into_owned());
+    let args = args.iter().map(|arg| match arg.to_string_lossy() {
+        short if short == "-h" => "--help".to_owned(),
+        other => other.into_owned(),
+    });
     ExitCode::from(command(&args.collect::<Vec<_>>()) as u8)
 }
 
 /// Prints the completion script of a shell.
-fn completion(args: &[OsString]) -> ExitCode {
-    let shell = args
-        .first()
-        .and_then(|shell| shell.to_str())
-        .unwrap_or_default();
-    match milena_tools::completion::script(shell) {
+fn completion(args: &[String]) -> i32 {
+    const USAGE: &str = "USAGE: milena completion bash|zsh|fish\n";
+    if args.iter().any(|arg| arg == "--help") {
+        out(USAGE);
+        return 0;
+    }
+    let shell = args.join(" ");
+    match milena_tools::completion::script(&shell) {
         Some(script) => {
             out(script);
-            ExitCode::SUCCESS
+            0
         }
         None => {
-            err("milena completion: specify a shell: bash, zsh or fish\n");
-            ExitCode::from(2)
+            err(format_args!(
+                "milena completion: specify a shell: bash, zsh or fish, not {shell:?}\n"
+            ));
+            2
         }
     }
 }
@@ -139,6 +152,8 @@ fn help() -> String {
          milena certs                                 which certificates nodes use, and when they expire\n  \
          milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
          milena restore -c server.properties          prepare a new cluster from the backup in a bucket\n  \
+         milena completion SHELL                      the completion script for bash, zsh or fish\n  \
+         milena cub kafka-ready                       wait for brokers, as in Confluent's images\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
         version(),

@@ -22,7 +22,13 @@ pub fn source(registry: &Registry) -> SchemaSource {
     match registry.never {}
 }
 
-pub fn main(_: &[String]) -> i32 {
+pub fn main(args: &[String]) -> i32 {
+    if args.iter().any(|arg| arg == "--help") {
+        milena_tools::out(format_args!(
+            "USAGE: milena schema-registry\n\nNote: {OMITTED}.\n"
+        ));
+        return 0;
+    }
     milena_tools::err(format_args!("milena schema-registry: {OMITTED}\n"));
     2
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_client::ClientConfig;
+use milena_client::{ClientConfig, Error};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Connector, Own, SchemaSource};
 use milena_node::Ready;
@@ -13,6 +13,7 @@ pub use milena_registry::service::Registry;
 use milena_registry::service::{ClusterUsers, LoggingIn, Settings, Users};
 use milena_tools::settings;
 
+use crate::local::with_remedy_if_in_use;
 use crate::log::Log;
 
 type Keys = BTreeMap<String, String>;
@@ -20,6 +21,8 @@ type Keys = BTreeMap<String, String>;
 const PREFIX: &str = "schema.registry.";
 /// The listener's own TLS keys start with this.
 const TLS_PREFIX: &str = "listener.name.schema-registry.";
+const OTHER_PORT: &str = "Choose another port with --override schema.registry.listener=HOST:PORT, or with that key in \
+                          the properties file; --port does not move it.";
 const USAGE: &str = "\
 Runs a schema registry for any Kafka cluster.
 
@@ -39,7 +42,8 @@ struct NodeUsers {
 
 impl Users for NodeUsers {
     fn has_users(&self) -> bool {
-        self.connector.has_users()
+        // Without a listener for passwords, every login then fails.
+        self.connector.has_users() || self.connector.check_access().is_err()
     }
 
     fn has_acls(&self) -> bool {
@@ -48,6 +52,7 @@ impl Users for NodeUsers {
 
     fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoggingIn<'a> {
         Box::pin(async move {
+            self.connector.check_access().map_err(Error::Config)?;
             if let Some((user, password)) = login {
                 return self.connector.log_in(user, password, address).await;
             }
@@ -99,6 +104,7 @@ pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<R
         }),
     )
     .map(Some)
+    .map_err(|error| with_remedy_if_in_use(error, OTHER_PORT))
 }
 
 /// The client properties with which this broker connects to the others.
@@ -156,7 +162,10 @@ pub fn main(args: &[String]) -> i32 {
             log.announcer()(&format!("The schema registry serves on {}", registry.url));
             milena_tools::wait_for_stop().map_or_else(|error| failed(error.to_string(), 1), |()| 0)
         }
-        Err(why) => failed(why, 1),
+        Err(why) => failed(
+            with_remedy_if_in_use(why, "Choose another port with --listener HOST:PORT."),
+            1,
+        ),
     }
 }
 

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 
 use crate::balancer::Balancer;
 use crate::local;
-use crate::log::Log;
+use crate::log::{Log, has_separate_streams};
 use crate::registry;
 
 /// Where a broker without a properties file keeps its data, under the current directory.
@@ -176,18 +176,36 @@ fn serve(
         let (console, registry) = start_apps(&own, ready);
         let url = console.as_ref().map(|console| &*console.url);
         announce(&ready_line(&own, ready, &data, url));
-        if let Some(registry) = &registry {
-            announce(&format!("The schema registry serves on {}", registry.url));
+        match &registry {
+            Ok(Some(registry)) => {
+                announce(&format!("The schema registry serves on {}", registry.url))
+            }
+            // A local cluster shows only the standard output of its nodes.
+            Err(error) if has_separate_streams() => announce(error),
+            Ok(None) | Err(_) => {}
         }
-        let view = ready.view.clone();
-        let advertised = move || view.with_config(NodeConfig::advertised_broker_listeners);
-        milena_container::ready::announce(&own, announce, advertised);
+        announce_start(&own, ready, announce);
         // The other end lives until the node has stopped.
         let _ = keep.send((console, registry, start_balancer(&own, ready)));
     };
     let served = milena_node::run_with(config, unresolved, standing, ready, None, log.loggers);
     drop(kept);
     served.map_err(|error| error.to_string())
+}
+
+/// Prints the lines of Apache Kafka that deployment scripts wait for.
+fn announce_start(config: &NodeConfig, ready: &Ready, announce: fn(&str)) {
+    if milena_container::ready::is_container() {
+        let view = ready.view.clone();
+        let advertised = move || view.with_config(NodeConfig::advertised_broker_listeners);
+        return milena_container::ready::announce(config, announce, advertised);
+    }
+    // Apache Kafka logs to standard output and Milena to standard error, so a script may watch either.
+    let line = milena_container::ready::started_line(config.node_id().0);
+    announce(&line);
+    if has_separate_streams() {
+        info!("{line}");
+    }
 }
 
 fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
@@ -200,15 +218,17 @@ fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
 }
 
 /// The node serves without them, too.
-fn start_apps(config: &NodeConfig, ready: &Ready) -> (Option<Console>, Option<registry::Registry>) {
+fn start_apps(
+    config: &NodeConfig,
+    ready: &Ready,
+) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     let own = listeners.map(|(told, (name, host, port))| Own::new(name, told, (host, *port)));
     let own: Vec<Own> = own.collect();
-    let registry = registry::start(config, &own, ready);
-    let registry =
-        registry.inspect_err(|why| tracing::error!("cannot start the schema registry: {why}"));
-    let registry = registry.ok().flatten();
-    let schemas = registry.as_ref().map(registry::source);
+    let registry = registry::start(config, &own, ready)
+        .map_err(|why| format!("cannot start the schema registry: {why}"))
+        .inspect_err(|error| tracing::error!("{error}"));
+    let schemas = registry.iter().flatten().next().map(registry::source);
     let console = Console::start(config, &own, ready.broker.clone(), schemas).transpose();
     let console = console.inspect_err(|why| warn!("cannot start the console: {why}"));
     (console.ok().flatten(), registry)

@@ -152,6 +152,8 @@ impl Cluster {
                         self.announce(started.elapsed(), console.as_deref());
                     }
                 }
+                // The nodes' logs have this line. The cluster has not started when the first node has.
+                Some(Event::Output(line)) if line.ends_with("Kafka Server started") => {}
                 Some(Event::Output(line)) => print(&line),
                 Some(Event::Exited(node)) => {
                     let status = self.wait(node)?;

@@ -15,8 +15,14 @@ use rustix::process::{Signal, getpid, kill_process};
 use super::cluster_files::{ClusterDir, at};
 
 pub const COMMAND: &str = "cluster-node";
+const USAGE: &str =
+    "Restarts one node of a running local cluster.\n\nUSAGE: milena cluster-node DIR ID\n";
 
 pub fn start(args: &[OsString]) -> ExitCode {
+    if args.iter().any(|arg| arg == "--help" || arg == "-h") {
+        milena_tools::out(USAGE);
+        return ExitCode::SUCCESS;
+    }
     match attach(args) {
         Ok(properties) => crate::server::start(vec![properties]),
         Err(why) => {

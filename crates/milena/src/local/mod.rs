@@ -138,8 +138,12 @@ fn parse_overrides(overrides: &[String]) -> Result<Properties, String> {
 
 /// Adds the remedy to an error that reports a port in use.
 pub fn with_port_hint(error: String) -> String {
+    with_remedy_if_in_use(error, "Choose other ports with --port PORT.")
+}
+
+pub fn with_remedy_if_in_use(error: String, remedy: &str) -> String {
     if error.contains(&io::Error::from(rustix::io::Errno::ADDRINUSE).to_string()) {
-        format!("{error}. Choose other ports with --port PORT.")
+        format!("{error}. {remedy}")
     } else {
         error
     }
@@ -169,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_port_flag_moves_every_port() {
+    fn the_port_flag_moves_the_default_ports() {
         let properties = parse("--port=9192").unwrap().default_broker(&[]).unwrap();
         let listeners = "PLAINTEXT://localhost:9192,CONTROLLER://localhost:9193";
         for (key, value) in [

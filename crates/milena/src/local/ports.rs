@@ -1,4 +1,4 @@
-//! The addresses of local servers. All of them keep a fixed distance from `--port`.
+//! The addresses of local servers. They keep a fixed distance from `--port`. The schema registry's does not.
 
 const DEFAULT: u16 = 9092;
 const CONSOLE_BELOW: u16 = DEFAULT - 9080;

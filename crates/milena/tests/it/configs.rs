@@ -226,6 +226,28 @@ const REFUSED: [Refused; 4] = [
 
 /// "SET null" would delete the key, and one of two values would be dropped silently.
 #[test]
+fn a_key_of_remote_storage_cannot_be_changed_dynamically() {
+    let [port] = milena_testkit::free_ports();
+    let controller = format!("127.0.0.1:{port}");
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}");
+    let home = Home::new().with("listeners", &listeners);
+    let node = home.start();
+    for address in [&node.address, &controller] {
+        for key in [
+            "rsm.config.encryption.enabled",
+            "remote.storage.option.region",
+        ] {
+            let result = Wire::connect(address).alter_config(4, "", key, Some("true"));
+            assert_eq!(
+                result.0,
+                ErrorCode::InvalidRequest.code(),
+                "{address} {key}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_key_is_set_once_and_to_a_value() {
     let home = Home::new();
     let node = home.start();

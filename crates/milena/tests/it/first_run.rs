@@ -24,13 +24,13 @@ fn claim_ports() -> (u16, TcpListener) {
 }
 
 /// A process with its output in a file. It is killed when it is dropped.
-struct Process {
+pub struct Process {
     child: Child,
     output: NamedTempFile,
 }
 
 impl Process {
-    fn spawn(command: &mut Command) -> Process {
+    pub fn spawn(command: &mut Command) -> Process {
         let output = NamedTempFile::new().unwrap();
         let file = || File::options().append(true).open(output.path()).unwrap();
         let child = command.stdin(Stdio::null()).stdout(file()).stderr(file());
@@ -44,7 +44,7 @@ impl Process {
         Process::spawn(Command::new(MILENA).args(line.split(' ')).current_dir(dir))
     }
 
-    fn output(&self) -> String {
+    pub fn output(&self) -> String {
         fs::read_to_string(self.output.path()).unwrap()
     }
 
@@ -62,7 +62,7 @@ impl Process {
         })
     }
 
-    fn status(&mut self) -> Option<i32> {
+    pub fn status(&mut self) -> Option<i32> {
         until("the exit", || self.child.try_wait().unwrap()).code()
     }
 
@@ -100,7 +100,16 @@ fn the_default_broker_moves_to_other_ports_with_its_data() {
         ready.contains(&format!("localhost:{}", port - 12)),
         "{ready}"
     );
-    assert!(is_listening(port + 312));
+    first.after("Kafka Server started");
+    // A machine may have no IPv6.
+    for host in ["127.0.0.1", "::1"]
+        .into_iter()
+        .filter(|host| TcpListener::bind((*host, 0)).is_ok())
+    {
+        for port in [port, port + 1, port - 12, port + 312] {
+            assert!(TcpStream::connect((host, port)).is_ok(), "{host} {port}");
+        }
+    }
     assert_eq!(topics(port, "--create --topic t"), "Created topic t.\n");
     for flags in ["--data e", "--data f --nodes 1"] {
         let mut second = Process::milena(dir.path(), &format!("--port {port} {flags}"));
@@ -178,6 +187,16 @@ fn the_ready_line_names_a_client_listener() {
     );
     let (status, _, errors) = tool(&home.start(), "kafka-topics", &["--create", "--topic", "t"]);
     assert_eq!(status, 0, "{errors}");
+}
+
+#[test]
+fn the_log_has_kafkas_start_line_and_the_remedy_for_a_registry_port_in_use() {
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("localhost:{}", other.local_addr().unwrap().port());
+    let home = Home::new().with("schema.registry.listener", &address);
+    let _node = home.start();
+    home.wait_for_log("Kafka Server started");
+    home.wait_for_log("Choose another port with --override schema.registry.listener=");
 }
 
 #[test]

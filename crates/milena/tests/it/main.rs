@@ -10,6 +10,7 @@ mod balance;
 mod brought_files;
 mod cluster;
 mod cluster_transactions;
+mod command_line;
 mod compaction;
 mod configs;
 mod console;

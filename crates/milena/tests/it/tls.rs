@@ -368,6 +368,75 @@ fn logs_in_to_console(port: u16, authority: &Authority) -> bool {
 }
 
 #[test]
+fn beside_client_certificates_an_anonymous_listener_is_used_only_if_it_is_named() {
+    let [console, registry] = free_ports();
+    let home = home(&Authority::new())
+        .0
+        .with(
+            "listeners",
+            "NODES://127.0.0.1:0,SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        )
+        .with(
+            "listener.security.protocol.map",
+            "NODES:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
+        )
+        .with("inter.broker.listener.name", "NODES")
+        .with("console.listener", &format!("127.0.0.1:{console}"))
+        .with("schema.registry.listener", &format!("127.0.0.1:{registry}"));
+    let served = || [console, registry].map(|port| TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let node = home.start();
+    assert_eq!(served(), [false; 2]);
+    let reason = "listener SSL authenticates its clients";
+    assert_eq!(home.log().matches(reason).count(), 2, "{}", home.log());
+    let file = home.path().join("server.properties").display().to_string();
+    for args in [
+        &["--bootstrap-server", &node.address][..],
+        &[&file, "--bootstrap-server", &node.address],
+    ] {
+        let (findings, status) = crate::doctor::doctor(args);
+        let count = findings
+            .iter()
+            .filter(|finding| finding.text.contains(reason))
+            .count();
+        assert_eq!((count, status), (2, 1), "{findings:?}");
+    }
+    node.stop();
+    let home = home.with("console.login.listener", "NODES");
+    let _node = home.start();
+    assert_eq!(served(), [true; 2]);
+}
+
+#[test]
+fn anonymous_users_are_no_longer_served_when_certificates_become_required() {
+    let [console, registry] = free_ports();
+    let home = home(&Authority::new())
+        .0
+        .with(
+            "listeners",
+            "NODES://127.0.0.1:0,SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+        )
+        .with(
+            "listener.security.protocol.map",
+            "NODES:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
+        )
+        .with("inter.broker.listener.name", "NODES")
+        .with("ssl.client.auth", "none")
+        .with("console.listener", &format!("127.0.0.1:{console}"))
+        .with("schema.registry.listener", &format!("127.0.0.1:{registry}"));
+    let node = home.start();
+    let served = || {
+        [(console, "GET /topics"), (registry, "GET /subjects")].map(|(port, line)| {
+            crate::console::request(port, line, "", "").starts_with("HTTP/1.0 200 ")
+        })
+    };
+    home.within(TIMEOUT, "both serve", || served() == [true; 2]);
+    let key = "listener.name.ssl.ssl.client.auth";
+    let result = Wire::connect(&node.address).alter_config(BROKER, "1", key, Some("required"));
+    assert_eq!(result.0, 0, "{result:?}");
+    home.within(TIMEOUT, "both refuse", || served() == [false; 2]);
+}
+
+#[test]
 fn the_console_follows_separate_key_certificate_and_ca_files() {
     let (first, second) = (Authority::new(), Authority::new());
     let home = Home::new();
