@@ -42,11 +42,14 @@ const DIFFERENCES: &str = "\
 | A transaction marker in a share group | is acquired by a member, which acknowledges it as a gap | is skipped by the leader |
 | A released record of a share group | is redelivered immediately | can be delayed by Milena's own keys |
 | The nodes of a Kafka Streams topology | are passed to a plugin, but none is included | are stored by the group coordinator, for `kafka-streams-groups --describe --topology` |
+| A streams group without `group.streams.topology.description.plugin.class` | does not ask Streams clients for their topology description | asks them for it although no plugin is configured |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic | deletes only internal topics of the group |
 | `ip` quotas | accept host names | accept only addresses |
 | An IPv6 address as an ACL's host | must be written in full | may use any notation |
 | `kafka-delegation-tokens --describe` without an owner | lists nothing | lists all tokens that the user may describe |
 | `kafka-configs` changes a listener's `sasl.jaas.config` or `sasl.enabled.mechanisms` | applies after a restart | applies immediately to new connections |
+| `kafka-configs` sets a key that only the properties file can set, such as `rsm.config.*` | stores it | returns INVALID_REQUEST |
+| A listener on `localhost` | binds 127.0.0.1 | binds 127.0.0.1 and ::1 |
 | An OAuth server redirects the JWKS request | follows any redirect | follows it only to an allowed URL |
 | Connection limits on a controller listener | all apply | only those of `listener.name.NAME.` apply, so that clients cannot lock out nodes |
 | SCRAM between controllers | never forms a quorum | works without `controller.quorum.voters`; refuses to start if that lists several voters |

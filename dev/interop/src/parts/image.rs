@@ -121,6 +121,20 @@ const CASES: &[(&str, &str, &[&str], &str)] = &[
          grep -q KAFKA_UNKNOWN <<< $log; grep -q config/log4j.properties <<< $log",
     ),
     (
+        "a stray variable of bitnami's does not hide the settings of a file for Confluent's image",
+        "",
+        &["ALLOW_PLAINTEXT_LISTENER=yes", "KAFKA_LOG_RETENTION_MS=-1"],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /var/lib/kafka/data/meta.properties
+         grep -q ' log.retention.ms=-1' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)",
+    ),
+    (
+        "the same file keeps its retention and its data if that is in bitnami's directory",
+        "mkdir -p bitnami/kafka/data/lost+found; chown -R 1000 bitnami/kafka/data",
+        &["ALLOW_PLAINTEXT_LISTENER=yes", "KAFKA_LOG_RETENTION_MS=-1"],
+        "cub kafka-ready -b localhost:9092 1 15; test -f /bitnami/kafka/data/meta.properties
+         grep -q ' log.retention.ms=-1' <<< $(kafka-configs --bootstrap-server localhost:9092 --describe --all --broker 1)",
+    ),
+    (
         "the programs for HOSTNAME_COMMAND exist, and /var/lib/kafka can be the log directory",
         "",
         &[

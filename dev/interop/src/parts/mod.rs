@@ -12,6 +12,7 @@ mod dashboards;
 mod dirs;
 mod doctor;
 mod examples;
+mod first_run;
 mod formats;
 mod goldens;
 mod groups;
@@ -142,6 +143,11 @@ const PARTS: &[(&str, &str, Part)] = &[
         "tools",
         "a default broker with Milena's tools and those of Apache Kafka 4.4.0 and 2.5.0",
         tools::run,
+    ),
+    (
+        "first-run",
+        "the README's commands with Java's tools and librdkafka, as a user other than root on a dual-stack machine",
+        first_run::run,
     ),
     (
         "image",
@@ -307,6 +313,11 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
         "secured",
         "mixed clusters with 4.3.1 and 4.4.0 that combine TLS, SASL and ACLs, under either controller",
         secured::run,
+    ),
+    (
+        "first-run-all",
+        "the part `first-run` in each setting alone: dual stack, no IPv6, unknown host name, limits, proxy, odd paths",
+        first_run::run_all,
     ),
     (
         "testcontainers",
