@@ -8,11 +8,13 @@ use std::thread;
 use std::time::Duration;
 
 use milena_admin::balance::automatic::{self, Host, Mode, Settings};
-use milena_auth::listener_key;
+use milena_auth::{LocalBroker, listener_key};
 use milena_base::Prng;
 use milena_client::{Address, Client, ClientConfig, Error};
 use milena_config::{NodeConfig, Scope, SecurityProtocol, keys};
-use milena_node::LocalView;
+use milena_node::{LocalView, Ready};
+
+use crate::node_tls;
 
 /// While the mode is off, the thread only reads two values in memory this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -21,10 +23,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Balancer(Arc<AtomicBool>);
 
 impl Balancer {
-    pub fn start(view: LocalView) -> io::Result<Balancer> {
+    pub fn start(ready: &Ready) -> io::Result<Balancer> {
         let is_stopped = Arc::new(AtomicBool::new(false));
         let node = Node {
-            view,
+            view: ready.view.clone(),
+            broker: ready.broker.clone(),
             is_stopped: is_stopped.clone(),
         };
         thread::Builder::new()
@@ -42,6 +45,7 @@ impl Drop for Balancer {
 
 struct Node {
     view: LocalView,
+    broker: Arc<dyn LocalBroker>,
     is_stopped: Arc<AtomicBool>,
 }
 
@@ -98,10 +102,9 @@ impl Host for Node {
         }
         properties.insert("bootstrap.servers".into(), addresses.join(","));
         let seed = milena_node::seed().unwrap_or_default();
-        Ok(Client::new(
-            ClientConfig::new(&properties)?,
-            Prng::new(seed),
-        ))
+        let mut config = ClientConfig::new(&properties)?;
+        node_tls::follow_listener(&mut config, properties, self.broker.clone(), listener);
+        Ok(Client::new(config, Prng::new(seed)))
     }
 }
 

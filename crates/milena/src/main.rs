@@ -6,6 +6,7 @@
 mod balancer;
 mod local;
 mod log;
+mod node_tls;
 #[cfg_attr(not(feature = "schema-registry"), path = "no_registry.rs")]
 mod registry;
 mod server;

@@ -14,6 +14,7 @@ use milena_registry::service::{ClusterUsers, LoggingIn, Settings, Users};
 use milena_tools::settings;
 
 use crate::log::Log;
+use crate::node_tls;
 
 type Keys = BTreeMap<String, String>;
 
@@ -74,6 +75,9 @@ pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<R
     let bootstrap = properties.entry("bootstrap.servers".into());
     bootstrap.or_insert_with(|| listener.advertised.to_string());
     let mut client = ClientConfig::new(&properties).map_err(|error| error.to_string())?;
+    if text("schema.registry.client.config").is_empty() {
+        node_tls::follow_listener(&mut client, properties, ready.broker.clone(), name.into());
+    }
     let detours = own
         .iter()
         .map(|it| (it.advertised.clone(), it.local.clone()));
@@ -90,6 +94,8 @@ pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<R
     };
     let tls = |key: &str| config.at_listener(tls_listener, key);
     let settings = Settings::new(config.originals(), &tls, client, &listener.advertised.host)?;
+    let (broker, tls_listener) = (ready.broker.clone(), tls_listener.to_owned());
+    let settings = settings.with_current_tls(move |key| broker.tls_setting(&tls_listener, key));
     let has_acls = !text("authorizer.class.name").is_empty();
     Registry::start(
         settings,

@@ -191,9 +191,7 @@ fn serve(
 }
 
 fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
-    let started = config
-        .is_controller()
-        .then(|| Balancer::start(ready.view.clone()))?;
+    let started = config.is_controller().then(|| Balancer::start(ready))?;
     started
         .inspect_err(|error| warn!("cannot start the automatic balancer: {error}"))
         .ok()

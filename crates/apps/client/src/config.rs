@@ -79,6 +79,15 @@ impl ClientConfig {
         })
     }
 
+    /// Reads the `ssl.*` keys and their files again for each new connection, so that renewed certificates take effect.
+    pub fn reload_tls(
+        &mut self,
+        properties: impl Fn() -> Result<BTreeMap<String, String>, String> + Send + Sync + 'static,
+    ) {
+        let load = move || crate::client_tls(&properties()?);
+        self.security.current_tls = Some(std::sync::Arc::new(load));
+    }
+
     /// Connects to an address, or to its replacement in `detours`.
     pub(crate) async fn reach(&self, address: &Address) -> Result<TcpStream, String> {
         let at = self.detours.get(address).unwrap_or(address);

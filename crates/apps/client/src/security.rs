@@ -34,11 +34,16 @@ pub(crate) type Halves = (
     Box<dyn AsyncWrite + Send + Unpin>,
 );
 
+/// Returns the TLS configuration for a new connection.
+type CurrentTls = Arc<dyn Fn() -> Result<ClientTls, String> + Send + Sync>;
+
 /// The settings of `security.protocol` and its related keys.
 #[derive(Clone)]
 pub(crate) struct Security {
     protocol: SecurityProtocol,
     tls: Option<Arc<ClientTls>>,
+    /// Replaces `tls` in a client that outlives its certificates.
+    pub current_tls: Option<CurrentTls>,
     logins: Option<Arc<Logins>>,
     renewals: Option<Renewals>,
 }
@@ -68,6 +73,7 @@ impl Security {
         let mut security = Security {
             protocol,
             tls: None,
+            current_tls: None,
             logins: None,
             renewals: None,
         };
@@ -113,6 +119,7 @@ impl Security {
         Security {
             protocol: SecurityProtocol::Plaintext,
             tls: None,
+            current_tls: None,
             logins: None,
             renewals: None,
         }
@@ -168,7 +175,11 @@ impl Security {
         };
         let name =
             ClientTls::server_name(host).map_err(|error| Unsecured::Refused(error.into()))?;
-        let shaking = TlsConnector::from(tls.config()).connect(name, stream);
+        // A store can be unreadable while it is being replaced, so this failure is retriable.
+        let current = self.current_tls.as_ref().map(|load| load());
+        let current = current.transpose().map_err(Unsecured::Ended)?;
+        let config = current.as_ref().unwrap_or(tls).config();
+        let shaking = TlsConnector::from(config).connect(name, stream);
         match timeout(within, shaking).await {
             Ok(Ok(stream)) => {
                 let (reading, writing) = tokio::io::split(stream);
@@ -192,6 +203,7 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
     let asking = Security {
         protocol: SecurityProtocol::Ssl,
         tls: Some(Arc::new(tls)),
+        current_tls: None,
         logins: None,
         renewals: None,
     };

@@ -308,6 +308,23 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     assert_eq!(presented(&node.address, &alice), None);
 }
 
+#[test]
+fn the_certificate_and_its_ca_can_change_together() {
+    let (first, second) = (Authority::new(), Authority::new());
+    let (home, own) = home(&first);
+    let home = home.with("ssl.allow.ca.changes", "true");
+    let node = home.start();
+    let file = |name| home.path().join(name);
+    let former = second.client(Some(&first.sign(&file("former.pem"), "former")));
+    let current = second.client(Some(&second.sign(&file("current.pem"), "current")));
+    second.sign(Path::new(&own), "node1");
+    fs::write(file("ca.pem"), &second.pem).expect("the file is written");
+    home.within(TIMEOUT, "both stores apply", || {
+        presented(&node.address, &current).is_some()
+    });
+    assert_eq!(presented(&node.address, &former), None);
+}
+
 /// Writes `tls.key` and `tls.crt`, as cert-manager does.
 fn write_separate_files(authority: &Authority, dir: &Path) {
     let both = fs::read_to_string(authority.sign(&dir.join("both.pem"), "node1"));

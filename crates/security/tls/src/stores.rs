@@ -98,8 +98,7 @@ impl Stores {
     /// Checks that clients can still identify the server: each certificate keeps its subject and its alternative names,
     /// unless `ssl.allow.dn.changes` or `ssl.allow.san.changes` is set.
     pub fn check_names(&self, previous: &Stores, keys: Keys<'_>) -> Result<(), Error> {
-        let allows =
-            |key| settings::text(keys, key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let allows = |key| is_enabled(keys, key);
         for (old, new) in previous.leaves().zip(self.leaves()) {
             if old.subject != new.subject && !allows("ssl.allow.dn.changes") {
                 return Err(Error::SubjectChanged {
@@ -116,7 +115,16 @@ impl Stores {
     }
 
     /// Checks that this node and the other nodes, which probably have stores like `previous`, keep trusting each other.
-    pub fn check_between_nodes(&self, previous: &Stores, now: UnixTime) -> Result<(), Error> {
+    /// With `ssl.allow.ca.changes`, all nodes receive the same new stores, so these only have to match each other.
+    pub fn check_between_nodes(
+        &self,
+        previous: &Stores,
+        keys: Keys<'_>,
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        if is_enabled(keys, "ssl.allow.ca.changes") && self.check_issuers_of(self, now).is_ok() {
+            return Ok(());
+        }
         if previous.check_issuers_of(previous, now).is_err() {
             // The nodes do not share a CA, so this node's stores reveal nothing about theirs.
             return Ok(());
@@ -145,4 +153,8 @@ impl Stores {
             }
         })
     }
+}
+
+fn is_enabled(keys: Keys<'_>, key: &str) -> bool {
+    settings::text(keys, key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }

@@ -97,6 +97,7 @@ const OWN: &[&str] = &[
     "remote.storage.read.only",
     "remote.storage.upload.max.age.ms",
     "remote.storage.url",
+    "ssl.allow.ca.changes",
     "console.hosts",
     "console.listener",
     "console.login.listener",

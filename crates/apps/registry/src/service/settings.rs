@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use milena_client::{Client, ClientConfig, Target};
 use milena_config::{TLS_STORES, Url};
@@ -14,6 +15,7 @@ use super::topic;
 use crate::rules::Level;
 
 type Keys = BTreeMap<String, String>;
+type TlsKeys = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 
 /// How a registry runs.
 #[derive(Clone)]
@@ -28,7 +30,7 @@ pub struct Settings {
     pub(super) group: String,
     pub(super) level: Level,
     pub(super) client: ClientConfig,
-    tls: Keys,
+    tls: TlsKeys,
 }
 
 impl Settings {
@@ -70,6 +72,7 @@ impl Settings {
         let hosts = get("hosts").into_iter().flat_map(|it| it.split(','));
         let more = ["ssl.enabled.protocols", "ssl.cipher.suites"];
         let tls_keys = TLS_STORES.into_iter().chain(more);
+        let tls: BTreeMap<_, _> = tls_keys.filter_map(|key| Some((key, tls(key)?))).collect();
         client.request_timeout = client.request_timeout.min(topic::REQUEST_TIMEOUT);
         client.connect_timeout = client.connect_timeout.min(topic::CONNECT_TIMEOUT);
         client.client_id.get_or_insert(topic::CLIENT_ID.into());
@@ -84,16 +87,27 @@ impl Settings {
             group: get("group.id").unwrap_or("schema-registry").into(),
             level: level.map_err(|error| invalid("compatibility.level", &error))?,
             client,
-            tls: tls_keys
-                .filter_map(|key| Some((key.into(), tls(key)?)))
-                .collect(),
+            tls: Arc::new(move |key| tls.get(key).cloned()),
         })
+    }
+
+    /// Takes the listener's stores from `current` whenever they are loaded. If it fails, the initial value applies.
+    pub fn with_current_tls(
+        mut self,
+        current: impl Fn(&str) -> Result<Option<String>, String> + Send + Sync + 'static,
+    ) -> Settings {
+        let initial = self.tls;
+        self.tls = Arc::new(move |key| {
+            let current = TLS_STORES.contains(&key).then(|| current(key).ok());
+            current.flatten().unwrap_or_else(|| initial(key))
+        });
+        self
     }
 
     pub(super) fn server_tls(&self) -> Result<Option<CurrentTls>, String> {
         let keys = self.tls.clone();
         let make = move || {
-            let tls = ServerTls::new(&|key| keys.get(key).cloned(), &|path| std::fs::read(path));
+            let tls = ServerTls::new(&*keys, &|path| std::fs::read(path));
             tls.map_err(String::from)
         };
         let tls = self.listener.tls.then(|| milena_web::renewed(make));
@@ -102,9 +116,8 @@ impl Settings {
 
     /// Verifies the writer's certificate with the listener's trust store.
     pub(super) fn peer_tls(&self) -> Tls {
-        let mut keys = self.tls.clone();
-        keys.retain(|key, _| key.contains("truststore"));
-        Tls::from_keys(move |key| keys.get(key).cloned())
+        let keys = self.tls.clone();
+        Tls::from_keys(move |key| key.contains("truststore").then(|| keys(key)).flatten())
     }
 }
 

@@ -180,7 +180,7 @@ impl State {
         }
         new.check_dates(&self.stores, UnixTime::now())?;
         if listener.is_between_nodes() {
-            new.check_between_nodes(&self.stores, UnixTime::now())?;
+            new.check_between_nodes(&self.stores, &|key| listener.key(key), UnixTime::now())?;
         }
         Ok(())
     }
