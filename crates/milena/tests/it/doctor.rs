@@ -186,6 +186,9 @@ fn an_unformatted_log_directory_is_found_in_the_file() {
 #[test]
 fn cordons_throttles_and_overridden_properties_are_found() {
     let home = single_node().with("log.retention.ms", "86400000");
+    let home = home
+        .with("log.roll.hours", "1")
+        .with("min.insync.replicas", "1");
     let node = home.start();
     for (config, expected) in [
         (
@@ -200,6 +203,14 @@ fn cordons_throttles_and_overridden_properties_are_found() {
             "--entity-default --add-config log.retention.ms=1000000",
             "advice log.retention.ms in the properties file",
         ),
+        (
+            "--entity-default --add-config log.roll.ms=1",
+            "advice log.roll.hours in the properties file",
+        ),
+        (
+            "--entity-default --add-config min.insync.replicas=2",
+            "advice min.insync.replicas in the properties file",
+        ),
     ] {
         run(
             &node,
@@ -209,6 +220,17 @@ fn cordons_throttles_and_overridden_properties_are_found() {
         expect(&node.address, &[expected])[0].apply(&home);
         expect(&node.address, &[]);
     }
+
+    // No broker describes the file of a controller.
+    let file = home.path().join("controller.properties");
+    std::fs::write(&file, "node.id=9\nmin.insync.replicas=3\n").unwrap();
+    let file = file.to_str().unwrap();
+    let (findings, _) = doctor(&[file, "--bootstrap-server", &node.address]);
+    let expected = format!("advice min.insync.replicas in {file} is overridden");
+    assert!(
+        findings.iter().any(|it| it.text.starts_with(&expected)),
+        "{findings:?}"
+    );
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     } else {
         let config_file = options.value("command-config")?;
         let scope = match settings {
-            Some(settings) => check_cluster(settings, config_file, &mut report),
+            Some(settings) => check_cluster(settings, file(args)?, config_file, &mut report),
             None => "checked the file and this machine".to_owned(),
         };
         (
@@ -237,7 +237,12 @@ fn client_listener(config: &NodeConfig, client: &Properties) -> Option<String> {
 }
 
 /// Returns a phrase that describes what was checked.
-fn check_cluster(settings: Settings, config_file: Option<&str>, report: &mut Report) -> String {
+fn check_cluster(
+    settings: Settings,
+    node_file: Option<&str>,
+    config_file: Option<&str>,
+    report: &mut Report,
+) -> String {
     let servers = health::abbreviated(&settings.config.bootstrap);
     let started = std::time::Instant::now();
     let cluster = match crate::progress::run(cluster::inspect(settings)) {
@@ -255,6 +260,9 @@ fn check_cluster(settings: Settings, config_file: Option<&str>, report: &mut Rep
         health::command_line(&say::command(tool), &options, arguments)
     };
     checks::of_cluster(&cluster, &command, report);
+    if let Some(path) = node_file {
+        checks::overridden::check_file(path, &cluster, &command, report);
+    }
     format!(
         "checked {} and {} in {:.1} s",
         counted(cluster.snapshot.brokers.len(), "broker", "brokers"),

@@ -7,6 +7,7 @@ mod clocks;
 mod disks;
 mod files;
 mod groups;
+pub mod overridden;
 pub mod ports;
 pub mod properties;
 pub mod remote_storage;
@@ -31,7 +32,7 @@ pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Repo
     timestamps::check(cluster, report);
     files::check(cluster, report);
     groups::check(cluster, report);
-    properties::overridden(cluster, command, report);
+    overridden::check(cluster, command, report);
     missing_metrics(cluster, report);
 }
 

@@ -1,11 +1,10 @@
-//! Properties that have no effect because they are misspelled, do not apply to Milena, or are overridden.
+//! Properties that have no effect because they are misspelled, do not apply to Milena, or have a stronger synonym.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, keys};
+use milena_config::{NodeConfig, Scope, Support, Warning, keys};
 
-use crate::doctor::cluster::Cluster;
-use milena_admin::health::{CommandLine, Report, abbreviated};
+use milena_admin::health::{Report, abbreviated};
 
 const ABOUT: &str = "properties";
 const UNKNOWN: &str = " is not a known configuration key and is ignored";
@@ -92,45 +91,6 @@ fn distance(one: &str, other: &str) -> usize {
         }
     }
     row[other.len()]
-}
-
-/// Reports values in properties files that a dynamic config overrides.
-pub fn overridden(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
-    let mut found: BTreeMap<(&str, bool), Vec<i32>> = BTreeMap::new();
-    for broker in cluster.snapshot.brokers.values() {
-        for (name, config) in broker.configs.iter().flat_map(|configs| &configs.0) {
-            let is_default = config.config_source == ConfigSource::DynamicDefaultBroker.id();
-            let is_dynamic = is_default || config.config_source == ConfigSource::DynamicBroker.id();
-            let mut synonyms = config.synonyms.iter();
-            let in_file =
-                synonyms.find(|synonym| synonym.source == ConfigSource::StaticBroker.id());
-            if is_dynamic
-                && !config.is_sensitive
-                && in_file.is_some_and(|in_file| in_file.value != config.value)
-            {
-                found.entry((name, is_default)).or_default().push(broker.id);
-            }
-        }
-    }
-    for ((key, is_default), brokers) in found {
-        let entity = if is_default {
-            "--entity-default".to_owned()
-        } else {
-            format!("--entity-name {}", brokers[0])
-        };
-        let delete = command(
-            "kafka-configs",
-            &format!("--alter --entity-type brokers {entity} --delete-config {key}"),
-        );
-        report.advice(
-            ABOUT,
-            format!(
-                "{key} in the properties file of broker {} is overridden by a dynamic config.",
-                abbreviated(&brokers)
-            ),
-            format!("To apply the file's value, run `{delete}`."),
-        );
-    }
 }
 
 #[cfg(test)]
