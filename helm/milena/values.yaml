@@ -12,19 +12,38 @@ controllers:
   storageSize: 5Gi
   resources:
     requests: {cpu: 100m, memory: 128Mi}
+  # Each of these that is not empty replaces the top-level value for separate controllers.
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
 
+# global.imageRegistry replaces the registry in the repository, and global.imagePullSecrets adds to pullSecrets.
 image:
   repository: milena
   # The default is the chart's appVersion.
   tag: ""
+  # sha256:… replaces the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
 # Keys of server.properties, for all nodes. They replace the chart's defaults. Write a secret as ${env:VARIABLE}, and
-# set the variable in extraEnv.
+# set the variable in extraEnv. Put numbers with more than 15 digits in quotes.
 config: {}
 
+# Each installation and upgrade creates these topics, adds partitions and sets configs. No topic is ever deleted.
+#   - {name: orders, partitions: 12, replicationFactor: 3, config: {retention.ms: 86400000}}
+topics: []
+
+# These require auth.acls. An ACL that the chart has created is deleted when it is no longer listed. The optional fields
+# are patternType (literal or prefixed), host and permission (allow or deny).
+#   - {principal: "User:orders", resourceType: topic, name: orders, operations: [Read, Write]}
+acls: []
+
 storage:
+  # If false, a pod loses its data when it is deleted. This is for tests, and cannot change after the installation.
+  persistent: true
   size: 20Gi
   # The default is the cluster's default StorageClass.
   className: ""
@@ -46,6 +65,8 @@ tls:
   issuerRef: {}
   # The subject of the certificate, which is a super user. The default is CN=NAME.
   principal: ""
+  # A ConfigMap or a Secret with the CAs that nodes trust instead of ca.crt. The default key is ca.crt.
+  trustBundle: {configMapName: "", secretName: "", key: ""}
 
 auth:
   # If there are users, clients must log in with SCRAM. This requires TLS.
@@ -53,6 +74,20 @@ auth:
   users: []
   # If true, all users except super users need ACLs.
   acls: false
+
+service:
+  # Of the Service for clients, and of the headless one.
+  annotations: {}
+  headlessAnnotations: {}
+
+networkPolicy:
+  # If true, only the nodes and the hooks reach the internal and controller ports.
+  enabled: false
+  # The NetworkPolicy peers that reach the client, console and registry ports, and the metrics. An empty list allows all.
+  clients: []
+  metrics: []
+  # Further ingress rules, for example for the ports of extraContainers.
+  extraIngress: []
 
 external:
   # NodePort or LoadBalancer creates one Service for each broker, and one for bootstrapping.
@@ -92,6 +127,15 @@ metrics:
     interval: 30s
     labels: {}
 
+upgrade:
+  # If true, an upgrade restarts pods even if that causes an outage, and does not validate `config`.
+  force: false
+
+hooks:
+  # The default is {requests: {cpu: 50m, memory: 64Mi}, limits: {cpu: 500m, memory: 512Mi}}.
+  resources: {}
+  podAnnotations: {}
+
 scaleDown:
   # What each broker may send and receive for the moves of a scale-down.
   throttleBytesPerSecond: 52428800
@@ -100,6 +144,10 @@ podDisruptionBudget:
   enabled: true
 
 serviceAccount:
+  # If false, the nodes use the existing account `name`, and the chart grants it their permissions.
+  create: true
+  # The default is NAME.
+  name: ""
   annotations: {}
 
 # On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
@@ -116,6 +164,8 @@ fullnameOverride: ""
 clusterDomain: cluster.local
 terminationGracePeriodSeconds: 120
 priorityClassName: ""
+# For all resources and pods of the release.
+commonLabels: {}
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
@@ -124,3 +174,6 @@ affinity: {}
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+# For the pods of brokers and controllers. The init containers run before the chart's own.
+extraContainers: []
+extraInitContainers: []

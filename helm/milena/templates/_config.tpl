@@ -1,8 +1,25 @@
-{{/* A dictionary as a properties file. Helm reads all numbers as floats, and would print 1000000 as 1e+06. */}}
+{{/* A value as the user wrote it. The arguments are a list of the key and the value. Helm reads all numbers as floats,
+and would print 1000000 as 1e+06. YAML reads `off` as false. */}}
+{{- define "milena.scalar" -}}
+{{- $key := first . }}
+{{- $value := last . }}
+{{- if and (kindIs "float64" $value) (eq (floor $value) $value) }}
+{{- if or (ge $value 9007199254740992.0) (le $value -9007199254740992.0) }}
+{{- fail (printf "%s is too large for Helm to read exactly; put the number in quotes, or use --set-string" $key) }}
+{{- end }}
+{{- int64 $value }}
+{{- else if and (eq $key "balancer.mode") (kindIs "bool" $value) }}
+{{- if $value }}{{ fail "balancer.mode must be off, on-join or continuous" }}{{ end -}}
+off
+{{- else }}
+{{- toString $value }}
+{{- end }}
+{{- end }}
+
+{{/* A dictionary as a properties file. */}}
 {{- define "milena.properties" -}}
-{{- range $key, $value := . }}
-{{- if and (kindIs "float64" $value) (eq (floor $value) $value) }}{{ $value = int64 $value }}{{ end -}}
-{{ $key }}={{ toString $value | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
+{{- range $key, $value := . -}}
+{{ $key }}={{ include "milena.scalar" (list $key $value) | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" }}
 {{ end -}}
 {{- end }}
 
@@ -16,7 +33,12 @@ ssl.keystore.type: PEM
 ssl.keystore.key: ${dir:/etc/milena/tls:tls.key}
 ssl.keystore.certificate.chain: ${dir:/etc/milena/tls:tls.crt}
 ssl.truststore.type: PEM
+{{- $bundle := .Values.tls.trustBundle | default dict }}
+{{- if or $bundle.configMapName $bundle.secretName }}
+ssl.truststore.certificates: ${dir:/etc/milena/trust:{{ $bundle.key | default "ca.crt" }}}
+{{- else }}
 ssl.truststore.certificates: ${dir:/etc/milena/tls:ca.crt}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -54,6 +76,8 @@ metrics.hide.names: true
 {{- if .Values.tls.enabled }}
 listener.name.internal.ssl.client.auth: required
 listener.name.controller.ssl.client.auth: required
+{{- /* All nodes share the files. A node that refused a new CA would be cut off from each one that restarts. */}}
+ssl.allow.ca.changes: true
 {{- end }}
 {{- if .Values.auth.acls }}
 {{- $superUsers := list (.Values.tls.principal | default (printf "CN=%s" $name)) }}
@@ -66,10 +90,10 @@ super.users: {{ printf "User:%s" (join ";User:" $superUsers) | quote }}
 remote.storage.url: {{ quote .url }}
 {{- end }}
 {{- range $option, $value := .options }}
-remote.storage.option.{{ $option }}: {{ toJson $value }}
+remote.storage.option.{{ $option }}: {{ include "milena.scalar" (list $option $value) | toJson }}
 {{- end }}
 {{- if .backupIntervalMs }}
-remote.storage.backup.interval.ms: {{ int64 .backupIntervalMs }}
+remote.storage.backup.interval.ms: {{ include "milena.scalar" (list "tieredStorage.backupIntervalMs" .backupIntervalMs) | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -84,6 +108,10 @@ sasl.enabled.mechanisms: SCRAM-SHA-512,SCRAM-SHA-256
 listener.name.{{ $listener }}.{{ . }}.sasl.jaas.config: org.apache.kafka.common.security.scram.ScramLoginModule required;
 {{- end }}
 {{- end }}
+{{- end }}
+{{- if and .Values.tls.enabled (not .Values.auth.users) (or .Values.console.enabled .Values.schemaRegistry.enabled) }}
+{{- /* The default would be INTERNAL, which accepts only certificates. */}}
+console.login.listener: CLIENT
 {{- end }}
 {{- if .Values.console.enabled }}
 console.listener: "{{ $scheme }}:9080"
@@ -106,4 +134,19 @@ schema.registry.hosts: {{ include "milena.serviceHosts" . }}
 {{- with $keys.Error }}{{ fail . }}{{ end }}
 {{- range $key, $value := .root.Values.config }}{{ $_ := set $keys $key $value }}{{ end }}
 {{- include "milena.properties" $keys }}
+{{- end }}
+
+{{/* The properties files, as the data of a ConfigMap. */}}
+{{- define "milena.files" -}}
+{{- $client := include "milena.commonKeys" . | fromYaml }}
+{{- $_ := set $client "security.protocol" (ternary "SSL" "PLAINTEXT" .Values.tls.enabled) }}
+{{- $_ = set $client "socket.connection.setup.timeout.ms" 5000 -}}
+broker.properties: |
+  {{- include "milena.file" (dict "root" . "role" "broker") | trim | nindent 2 }}
+{{- if .Values.controllers.separate }}
+controller.properties: |
+  {{- include "milena.file" (dict "root" . "role" "controller") | trim | nindent 2 }}
+{{- end }}
+client.properties: |
+  {{- include "milena.properties" $client | trim | nindent 2 }}
 {{- end }}

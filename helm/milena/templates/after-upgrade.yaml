@@ -1,3 +1,7 @@
-{{- /* A new cluster needs this hook only for its users. */}}
-{{- $events := ternary "post-upgrade,post-rollback" "post-install,post-upgrade,post-rollback" (empty .Values.auth.users) }}
-{{ include "milena.hook" (dict "root" . "task" "after-upgrade" "events" $events) }}
+{{- $name := include "milena.name" . }}
+{{- $events := "post-upgrade,post-rollback" }}
+{{- /* An installation needs this hook only if it declares something, or continues an earlier cluster. */}}
+{{- if or .Values.auth.users .Values.topics (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name)) }}
+{{- $events = printf "post-install,%s" $events }}
+{{- end }}
+{{- include "milena.hook" (dict "root" . "task" "after-upgrade" "account" (printf "%s-upgrade" $name) "events" $events) }}

@@ -25,8 +25,14 @@
 {{- fail "console.tokenSecretName cannot be combined with auth.users, who log in with their passwords" }}
 {{- end }}
 {{- with $values.tls }}
-{{- if and (not .enabled) (or .secretName .issuerRef .principal) }}
+{{- if and (not .enabled) (or .secretName .issuerRef .principal (.trustBundle).configMapName (.trustBundle).secretName) }}
 {{- fail "the values below tls require tls.enabled" }}
+{{- end }}
+{{- if and (.trustBundle).configMapName (.trustBundle).secretName }}
+{{- fail "tls.trustBundle takes either configMapName or secretName" }}
+{{- end }}
+{{- if and (.trustBundle).key (not (or .trustBundle.configMapName .trustBundle.secretName)) }}
+{{- fail "tls.trustBundle.key requires configMapName or secretName" }}
 {{- end }}
 {{- if and .issuerRef .principal }}
 {{- fail "tls.principal cannot be combined with tls.issuerRef, whose certificate has the subject CN=NAME" }}
@@ -77,14 +83,42 @@
 {{- if and $values.rack.label (hasKey $values.config "broker.rack") }}
 {{- fail "broker.rack in config requires an empty rack.label" }}
 {{- end }}
-
-{{- /* Without this check, the pods would wait forever for a cluster whose volumes were deleted. */}}
-{{- if and .Release.IsInstall (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name)) }}
-{{- $hasVolume := false }}
-{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
-{{- if regexMatch (printf "^data-%s-(controller-)?[0-9]+$" $name) .metadata.name }}{{ $hasVolume = true }}{{ end }}
+{{- with $values.controllers }}
+{{- if and (not .separate) (or .nodeSelector .tolerations .affinity .priorityClassName) }}
+{{- fail "the scheduling values below controllers require controllers.separate" }}
 {{- end }}
-{{- if not $hasVolume }}
-{{- fail (printf "an earlier cluster of this name has no volumes left; restore them, or start a new cluster after: kubectl delete configmap --namespace %s %s-cluster" .Release.Namespace $name) }}
+{{- end }}
+{{- with $values.serviceAccount }}
+{{- if and (not (dig "create" true .)) (or .annotations (not .name)) }}
+{{- fail "serviceAccount.create=false requires serviceAccount.name, and cannot be combined with annotations" }}
+{{- end }}
+{{- end }}
+{{- with $values.networkPolicy }}
+{{- if and (not .enabled) (or .clients .metrics .extraIngress) }}
+{{- fail "the values below networkPolicy require networkPolicy.enabled" }}
+{{- end }}
+{{- end }}
+{{- if include "milena.ephemeral" . }}
+{{- if and (eq (include "milena.voterCount" .) "1") (or $values.controllers.separate (gt (int $values.replicas) 1)) }}
+{{- fail "storage.persistent=false requires one pod or at least three controllers, because a single controller loses the cluster when it restarts" }}
+{{- end }}
+{{- if $values.storage.className }}
+{{- fail "storage.className requires storage.persistent" }}
+{{- end }}
+{{- end }}
+{{- $topics := dict }}
+{{- range $values.topics }}
+{{- if hasKey $topics .name }}{{ fail (printf "topic %s is declared twice" .name) }}{{ end }}
+{{- $_ := set $topics .name true }}
+{{- if gt (int .replicationFactor) (int $values.replicas) }}
+{{- fail (printf "the replicationFactor of topic %s exceeds the number of brokers" .name) }}
+{{- end }}
+{{- end }}
+{{- if and $values.acls (not $values.auth.acls) }}
+{{- fail "acls requires auth.acls" }}
+{{- end }}
+{{- range $values.acls }}
+{{- if and (eq .resourceType "cluster") (ne .name "kafka-cluster") }}
+{{- fail "the name in an ACL for the cluster must be kafka-cluster" }}
 {{- end }}
 {{- end }}

@@ -1,6 +1,11 @@
-{{- $client := include "milena.commonKeys" . | fromYaml }}
-{{- $_ := set $client "security.protocol" (ternary "SSL" "PLAINTEXT" .Values.tls.enabled) }}
-{{- $_ = set $client "socket.connection.setup.timeout.ms" 5000 }}
+{{- $topics := list }}
+{{- range .Values.topics }}
+{{- $config := dict }}
+{{- range $key, $value := .config }}{{ $_ := set $config $key (include "milena.scalar" (list $key $value)) }}{{ end }}
+{{- $topics = append $topics (set (omit . "config") "config" $config) }}
+{{- end }}
+{{- $declared := dict "topics" $topics }}
+{{- if .Values.auth.acls }}{{ $_ := set $declared "acls" (.Values.acls | default list) }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -8,11 +13,6 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "milena.labels" . | nindent 4 }}
 data:
-  broker.properties: |
-    {{- include "milena.file" (dict "root" . "role" "broker") | trim | nindent 4 }}
-  {{- if .Values.controllers.separate }}
-  controller.properties: |
-    {{- include "milena.file" (dict "root" . "role" "controller") | trim | nindent 4 }}
-  {{- end }}
-  client.properties: |
-    {{- include "milena.properties" $client | trim | nindent 4 }}
+  {{- include "milena.files" . | nindent 2 }}
+  declared.json: |
+    {{ toJson $declared }}

@@ -7,6 +7,9 @@ metadata:
   labels:
     {{- include "milena.labels" . | nindent 4 }}
     app.kubernetes.io/component: headless
+  {{- with (.Values.service).headlessAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   clusterIP: None
   # Nodes must resolve each other's names before they can become ready.
@@ -23,6 +26,9 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "milena.labels" . | nindent 4 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   {{- if .Values.console.enabled }}
   # A session of the console exists on one broker only.

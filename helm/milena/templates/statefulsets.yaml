@@ -12,8 +12,8 @@ env:
   {{- with .Values.rack.label }}
   - {name: MILENA_RACK_LABEL, value: {{ quote . }}}
   {{- end }}
-  {{- with .Values.external.type }}
-  - {name: MILENA_EXTERNAL, value: {{ quote . }}}
+  {{- if include "milena.ephemeral" . }}
+  - {name: MILENA_EPHEMERAL, value: "true"}
   {{- end }}
   {{- with .Values.external.domain }}
   - {name: MILENA_EXTERNAL_DOMAIN, value: {{ quote . }}}
@@ -32,9 +32,7 @@ volumeMounts:
   - {name: shared, mountPath: /etc/milena/shared, readOnly: true}
   - {name: node, mountPath: /etc/milena/node}
   - {name: tmp, mountPath: /tmp}
-  {{- if .Values.tls.enabled }}
-  - {name: tls, mountPath: /etc/milena/tls, readOnly: true}
-  {{- end }}
+  {{- include "milena.tlsMounts" . | nindent 2 }}
   {{- range .Values.extraVolumeMounts }}
   - {{ toJson . }}
   {{- end }}
@@ -46,6 +44,11 @@ volumeMounts:
 {{- $isBroker := eq $role "broker" }}
 {{- $set := ternary $name (printf "%s-controller" $name) $isBroker }}
 {{- $resources := ternary .Values.resources .Values.controllers.resources $isBroker }}
+{{- $size := ternary .Values.storage.size .Values.controllers.storageSize $isBroker }}
+{{- $scheduling := omit .Values }}
+{{- if not $isBroker }}
+{{- range $key, $value := .Values.controllers }}{{ if $value }}{{ $_ := set $scheduling $key $value }}{{ end }}{{ end }}
+{{- end }}
 {{- $selector := set (include "milena.selector" . | fromYaml) "app.kubernetes.io/component" $role }}
 {{- /* A pod reads its file and its node port only when it is created, so a change has to replace it. */}}
 {{- $checksum := print (include "milena.file" (dict "root" . "role" $role)) .Values.external.firstNodePort | sha256sum }}
@@ -69,21 +72,20 @@ spec:
   serviceName: {{ $name }}-headless
   # No pod is ready without a quorum, so the pods cannot start one after another.
   podManagementPolicy: Parallel
+  {{- /* The hooks change updateStrategy during an upgrade, so it must not be rendered. */}}
   selector:
     matchLabels: {{ toJson $selector }}
   template:
     metadata:
-      labels: {{ merge (dict) $selector .Values.podLabels | toJson }}
+      labels: {{ merge (dict) $selector .Values.podLabels (.Values.commonLabels | default dict) | toJson }}
       annotations: {{ merge (dict "checksum/config" $checksum) .Values.podAnnotations | toJson }}
     spec:
       {{- include "milena.pod" . | nindent 6 }}
-      serviceAccountName: {{ $name }}
+      {{- include "milena.scheduling" $scheduling | nindent 6 }}
+      serviceAccountName: {{ include "milena.serviceAccount" . | quote }}
       # Only the init container receives a token.
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
-      {{- with .Values.affinity }}
-      affinity: {{ toJson . }}
-      {{- end }}
       topologySpreadConstraints:
         {{- range list .Values.rack.label "kubernetes.io/hostname" | compact | uniq }}
         - topologyKey: {{ quote . }}
@@ -93,6 +95,9 @@ spec:
             matchLabels: {{ toJson $selector }}
         {{- end }}
       initContainers:
+        {{- range .Values.extraInitContainers }}
+        - {{ toJson . }}
+        {{- end }}
         - name: init
           command: [milena, container, kubernetes, init]
           resources: {{ toJson $resources }}
@@ -136,7 +141,13 @@ spec:
             httpGet: {path: /ready, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
+        {{- if include "milena.ephemeral" . }}
+        - {name: data, emptyDir: {sizeLimit: {{ $size }}}}
+        {{- end }}
         - {name: shared, configMap: {name: {{ $name }}-config}}
         - {name: node, emptyDir: {}}
         - {name: tmp, emptyDir: {}}
@@ -148,12 +159,11 @@ spec:
               - downwardAPI:
                   items:
                     - {path: namespace, fieldRef: {fieldPath: metadata.namespace}}
-        {{- if .Values.tls.enabled }}
-        - {name: tls, secret: {secretName: {{ include "milena.tlsSecret" . }}}}
-        {{- end }}
+        {{- include "milena.tlsVolumes" (dict "root" . "optional" false) | nindent 8 }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
+  {{- if not (include "milena.ephemeral" .) }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
@@ -166,7 +176,8 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ ternary .Values.storage.size .Values.controllers.storageSize $isBroker }}
+            storage: {{ $size }}
+  {{- end }}
 {{- if .Values.podDisruptionBudget.enabled }}
 ---
 apiVersion: policy/v1

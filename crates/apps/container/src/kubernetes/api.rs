@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_client::Address;
 use milena_http_client::blocking::Client;
 use milena_http_client::{Method, Options, Request, StatusCode, Tls, Url};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Release, text};
 
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Api {
     client: Client,
     server: Address,
-    namespace: String,
+    pub namespace: String,
 }
 
 impl Api {
@@ -61,6 +61,14 @@ impl Api {
     pub fn merge(&self, path: &str, patch: &Value) -> Result<(), String> {
         let body = Some(("application/merge-patch+json", patch));
         self.send(Method::PATCH, path, body, None).map(drop)
+    }
+
+    /// Deletes an object, but not a later one of the same name.
+    pub fn delete(&self, path: &str, uid: &str) -> Result<(), String> {
+        let options = json!({"preconditions": {"uid": uid}});
+        let body = Some(("application/json", &options));
+        self.send(Method::DELETE, path, body, Some(StatusCode::NOT_FOUND))
+            .map(drop)
     }
 
     /// Returns `None` if the response has the `tolerated` status.

@@ -2,25 +2,30 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use milena_base::Uuid;
 use milena_client::Address;
+use milena_tools::settings;
 use serde_json::Value;
 
 use super::api::Api;
 use super::founding::{self, Cluster, Start, Volume};
-use super::record::Record;
+use super::record::{self, Record};
 use super::{
-    CONTROLLER_PORT, DATA_DIR, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, SHARED_DIR, log, retry,
+    CONTROLLER_PORT, DATA_DIR, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, SHARED_DIR, log,
+    min_isr, quorum, retry, role,
 };
 use crate::variables::{Keys, get, properties_text};
 use crate::{format, warn};
 
 const SERVER_FILE: &str = "/etc/milena/node/server.properties";
 const CLIENT_PORT: u16 = 9092;
-const EXTERNAL_PORT: u16 = 9095;
+pub const EXTERNAL_PORT: u16 = 9095;
 /// How many brokers are asked for the id of a cluster that has no record.
 const BROKERS_ASKED_MAX: i32 = 3;
+/// Long enough for the remaining controllers to elect a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn run(release: &Release) -> Result<(), String> {
     let (api, node) = (&Api::new(release)?, release.node()?);
@@ -33,7 +38,11 @@ pub fn run(release: &Release) -> Result<(), String> {
     let new_id = Uuid::random(&mut release.binary.prng()?).to_string();
     let new_id = (release.voters.first() == Some(&node)).then_some(new_id.as_str());
     let cluster = Kubernetes { release, record };
-    match retry(|| founding::decide(&cluster, &volume, new_id))? {
+    let cluster: &dyn Cluster = match get(release.environment, "MILENA_EPHEMERAL") {
+        Some(_) => &Ephemeral(cluster),
+        None => &cluster,
+    };
+    match retry(|| founding::decide(cluster, &volume, new_id))? {
         Start::Resume => log("The volume is already formatted."),
         Start::Found(id) => {
             log(format_args!("Founding cluster {id}."));
@@ -62,7 +71,11 @@ impl Cluster for Kubernetes<'_> {
     }
 
     fn propose(&self, id: &str) -> Result<String, String> {
-        self.record.propose(id)
+        let mut entries = record::topology(self.release);
+        let properties = settings::load(Path::new(SERVER_FILE))?;
+        let min_isr = properties.get(min_isr::KEY);
+        entries.extend(min_isr.map(|value| (record::MIN_ISR, value.trim().to_owned())));
+        self.record.propose(id, &entries)
     }
 
     fn running_id(&self) -> Result<Option<String>, String> {
@@ -72,6 +85,35 @@ impl Cluster for Kubernetes<'_> {
         ];
         Ok(clients.into_iter().find_map(|mut client| {
             let cluster = milena_client::run(client.describe_cluster(false));
+            Some(cluster.ok()?.cluster_id.to_string())
+        }))
+    }
+}
+
+/// Without persistent volumes, a cluster ends with its quorum. The record is then no reason to wait for it.
+struct Ephemeral<'a>(Kubernetes<'a>);
+
+impl Cluster for Ephemeral<'_> {
+    fn recorded_id(&self) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
+    fn propose(&self, id: &str) -> Result<String, String> {
+        self.0.record.delete_unless(id)?;
+        self.0.propose(id)
+    }
+
+    fn running_id(&self) -> Result<Option<String>, String> {
+        let release = self.0.release;
+        if release.voters == [release.node()?].into() {
+            return Ok(None);
+        }
+        let mut client = release.controller_client()?;
+        Ok(milena_client::run(async {
+            quorum::voters(&mut client, ELECTION_TIMEOUT).await.ok()?;
+            let describe =
+                async |client: &mut milena_client::Client| client.describe_cluster(false).await;
+            let cluster = client.retry("describeCluster", describe).await;
             Some(cluster.ok()?.cluster_id.to_string())
         }))
     }
@@ -97,15 +139,23 @@ fn write_properties(release: &Release, api: &Api, node: i32) -> Result<(), Strin
     let is_controller = release.voters.contains(&node);
     let mut keys = node_keys(node, &release.host(node), is_controller, external);
     keys.extend(rack.map(|rack| ("broker.rack".to_owned(), rack)));
-    let role = if is_broker { "broker" } else { "controller" };
-    let shared = format!("{SHARED_DIR}/{role}.properties");
+    let shared = format!("{SHARED_DIR}/{}.properties", role(node));
     let shared = fs::read_to_string(&shared).map_err(|error| format!("{shared}: {error}"))?;
-    fs::write(SERVER_FILE, shared + "\n" + &properties_text(&keys))
+    fs::write(SERVER_FILE, ascii(&shared) + "\n" + &properties_text(&keys))
         .map_err(|error| format!("{SERVER_FILE}: {error}"))
 }
 
+/// A ConfigMap holds UTF-8, but a properties file is read as ISO 8859-1.
+fn ascii(text: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(escape).collect()
+}
+
 /// The keys that differ between nodes.
-fn node_keys(node: i32, host: &str, is_controller: bool, external: Option<Address>) -> Keys {
+pub fn node_keys(node: i32, host: &str, is_controller: bool, external: Option<Address>) -> Keys {
     let (mut roles, mut listeners) = (Vec::new(), Vec::new());
     let own = |name, port| (name, port, Address::new(host, port));
     if node < FIRST_CONTROLLER_ID {
@@ -203,6 +253,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_value_keeps_its_characters() {
+        let properties = milena_config::Properties::parse(ascii("a=é€😀").as_bytes()).unwrap();
+        assert_eq!(properties.get("a"), Some("é€😀"));
+    }
 
     #[test]
     fn each_role_has_its_listeners() {

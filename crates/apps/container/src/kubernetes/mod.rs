@@ -4,17 +4,25 @@
 //! |---|---|---|
 //! | `init` | a pod's init container | writes the node's configuration, and formats an empty volume |
 //! | `caught-up` | the startup probe | checks that the node is in sync, so that a rolling update can continue |
-//! | `before-upgrade` | a hook | empties the nodes that the upgrade will remove |
-//! | `after-upgrade` | a hook | unregisters those nodes, reopens the ones that returned, and sets passwords |
+//! | `before-upgrade` | a hook | checks the values, empties the nodes that will be removed, and holds the pods |
+//! | `after-upgrade` | a hook | restarts the pods, settles the membership, and applies users, topics and ACLs |
 
+mod acls;
 mod api;
 mod caught_up;
+mod config_check;
 mod founding;
 mod init;
+mod min_isr;
+mod prepare;
 mod quorum;
 mod record;
+mod restart;
 mod scale_down;
 mod settle;
+mod stop_check;
+mod topics;
+mod workloads;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -29,6 +37,8 @@ use crate::variables::{Environment, get};
 
 /// The chart's ConfigMap, with the keys that all nodes share.
 const SHARED_DIR: &str = "/etc/milena/shared";
+/// The files that the ConfigMap will have after the upgrade. Only the first hook has them.
+const NEXT_DIR: &str = "/etc/milena/next";
 const DATA_DIR: &str = "/var/lib/milena/data";
 const CONTROLLER_PORT: u16 = 9093;
 const INTERNAL_PORT: u16 = 9094;
@@ -45,11 +55,19 @@ pub fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<(
     let run = match task {
         ["init"] => init::run,
         ["caught-up"] => caught_up::check,
-        ["before-upgrade"] => scale_down::run,
+        ["before-upgrade"] => prepare::run,
         ["after-upgrade"] => settle::run,
         _ => return Err("the tasks are init, caught-up, before-upgrade and after-upgrade".into()),
     };
     run(&Release::new(binary, environment)?)
+}
+
+/// How the hooks replace outdated pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Restarts {
+    Checked,
+    /// The value `upgrade.force`.
+    Forced,
 }
 
 /// A release of the chart, as its variables describe it.
@@ -84,18 +102,35 @@ impl<'a> Release<'a> {
         parse_number(self.variable("MILENA_BROKERS")?)
     }
 
+    /// The ids of all brokers and controllers. Only hooks have them.
+    fn nodes(&self) -> Result<BTreeSet<i32>, String> {
+        let voters = self.voters.iter().copied();
+        Ok((0..self.brokers()?).chain(voters).collect())
+    }
+
+    /// Returns `None` for an earlier chart, which leaves restarts to Kubernetes and gives its hooks fewer permissions.
+    fn restarts(&self) -> Option<Restarts> {
+        match get(self.environment, "MILENA_FORCE")? {
+            "true" => Some(Restarts::Forced),
+            _ => Some(Restarts::Checked),
+        }
+    }
+
     /// The id of the node in this pod.
     fn node(&self) -> Result<i32, String> {
         node_id(self.name, self.variable("MILENA_POD")?)
     }
 
-    fn host(&self, node: i32) -> String {
-        let (name, domain) = (self.name, self.domain);
+    fn pod(&self, node: i32) -> String {
         if node < FIRST_CONTROLLER_ID {
-            format!("{name}-{node}.{domain}")
+            format!("{}-{node}", self.name)
         } else {
-            format!("{name}-controller-{}.{domain}", node - FIRST_CONTROLLER_ID)
+            format!("{}-controller-{}", self.name, node - FIRST_CONTROLLER_ID)
         }
+    }
+
+    fn host(&self, node: i32) -> String {
+        format!("{}.{}", self.pod(node), self.domain)
     }
 
     /// A client of these brokers. Like every client, it works within one call of `milena_client::run` only.
@@ -114,7 +149,10 @@ impl<'a> Release<'a> {
         nodes: impl Iterator<Item = i32>,
         port: u16,
     ) -> Result<Client, String> {
-        let file = Path::new(SHARED_DIR).join("client.properties");
+        // The TLS files of a hook are those of the new values.
+        let [next, shared] =
+            [NEXT_DIR, SHARED_DIR].map(|dir| Path::new(dir).join("client.properties"));
+        let file = if next.exists() { next } else { shared };
         let mut properties = settings::load(&file)?.as_map().clone();
         let addresses: Vec<_> = nodes
             .map(|node| format!("{}:{port}", self.host(node)))
@@ -127,6 +165,15 @@ impl<'a> Release<'a> {
 
 fn required<'a>(environment: &'a Environment, name: &str) -> Result<&'a str, String> {
     get(environment, name).ok_or_else(|| format!("{name} is not set; the Helm chart sets it"))
+}
+
+/// The name of a node's properties file in the chart's ConfigMap.
+fn role(node: i32) -> &'static str {
+    if node < FIRST_CONTROLLER_ID {
+        "broker"
+    } else {
+        "controller"
+    }
 }
 
 fn node_id(name: &str, pod: &str) -> Result<i32, String> {

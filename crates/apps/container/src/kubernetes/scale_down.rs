@@ -1,8 +1,4 @@
-//! The hook before an upgrade or a rollback. It moves all replicas and votes away from the nodes that will be removed.
-//! If it fails, Helm changes nothing.
-//!
-//! The current size is read from the StatefulSet. An upgrade that removes no node therefore does not need a working
-//! cluster, and can repair a broken one.
+//! Moves all replicas and votes away from the nodes that an upgrade or a rollback will remove.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,43 +8,33 @@ use milena_admin::balance::{Event, Failure, State, name};
 use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::snapshot::ReplicaState;
 use milena_client::Client;
-use serde_json::Value;
 
-use super::api::Api;
 use super::record::Record;
-use super::{Release, check_format, log, parse_ids, parse_number, quorum, text};
+use super::{RETRY_INTERVAL, Release, log, quorum, text};
 use crate::variables::get;
 use crate::warn;
 
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+const ROUNDS_MAX: usize = 30;
 
 /// The node ids that lose a role in an upgrade.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Leaving {
-    brokers: BTreeSet<i32>,
-    voters: BTreeSet<i32>,
+pub struct Leaving {
+    pub brokers: BTreeSet<i32>,
+    pub voters: BTreeSet<i32>,
 }
 
-pub fn run(release: &Release) -> Result<(), String> {
-    let (api, name) = (&Api::new(release)?, release.name);
-    let path = api.path("apis/apps/v1", &format!("statefulsets/{name}"));
-    // Argo CD also runs this hook before the first installation.
-    let Some(current) = api.find(&path)? else {
-        return Ok(());
-    };
-    let (brokers, layout) = (release.brokers()?, release.variable("MILENA_LAYOUT")?);
-    let leaving = leaving(&current, brokers, &release.voters, layout)?;
-    if leaving == Leaving::default() {
+pub fn run(release: &Release, record: &Record, leaving: &Leaving) -> Result<(), String> {
+    if *leaving == Leaving::default() {
         log("This upgrade removes no node.");
         return Ok(());
     }
-    if !leaving.voters.is_empty() {
-        check_remaining_voters(&voters(release)?, &release.voters)?;
+    if leaving.voters.is_empty() {
+        return remove_brokers(release, record, &leaving.brokers);
     }
-    if !leaving.brokers.is_empty() {
-        remove_brokers(release, &Record { api, name }, &leaving.brokers)?;
-    }
+    check_remaining_voters(&voters(release)?, &release.voters)?;
+    remove_brokers(release, record, &leaving.brokers)?;
     for voter in voters(release)?.iter().rev() {
         if leaving.voters.contains(&voter.replica_id) {
             check_remaining_voters(&voters(release)?, &release.voters)?;
@@ -57,36 +43,11 @@ pub fn run(release: &Release) -> Result<(), String> {
             log(format_args!("Node {} left the quorum.", voter.replica_id));
         }
     }
-    Ok(())
+    // The brokers are checked last, immediately before their pods are removed.
+    remove_brokers(release, record, &leaving.brokers)
 }
 
-fn leaving(
-    current: &Value,
-    brokers: i32,
-    voters: &BTreeSet<i32>,
-    layout: &str,
-) -> Result<Leaving, String> {
-    let annotation = |key: &str| {
-        let value = current["metadata"]["annotations"][key].as_str();
-        value.ok_or_else(|| format!("the StatefulSet has no annotation {key}"))
-    };
-    check_format("the StatefulSet", annotation("milena/format-version").ok())?;
-    let installed = annotation("milena/layout")?;
-    if installed != layout {
-        return Err(format!(
-            "the cluster was installed with {installed}, which cannot change to {layout}"
-        ));
-    }
-    // The two numbers differ after `kubectl scale`.
-    let pods = current["spec"]["replicas"].as_i64().unwrap_or_default();
-    let count = parse_number(annotation("milena/brokers")?)?.max(pods.try_into().map_err(text)?);
-    Ok(Leaving {
-        brokers: (brokers..count).collect(),
-        voters: &parse_ids(annotation("milena/voters")?)? - voters,
-    })
-}
-
-fn voters(release: &Release) -> Result<Vec<ReplicaState>, String> {
+pub fn voters(release: &Release) -> Result<Vec<ReplicaState>, String> {
     let mut client = release.controller_client()?;
     milena_client::run(quorum::voters(&mut client, QUORUM_TIMEOUT)).map_err(text)
 }
@@ -102,12 +63,16 @@ fn check_remaining_voters(voters: &[ReplicaState], staying: &BTreeSet<i32>) -> R
 }
 
 fn remove_brokers(release: &Release, record: &Record, ids: &BTreeSet<i32>) -> Result<(), String> {
+    if ids.is_empty() {
+        return Ok(());
+    }
     let brokers = release.brokers()?;
     let throttle = throttle(release)?;
     let mut client = release.broker_client(0..brokers)?;
     let state = milena_client::run(State::fetch(&mut client)).map_err(text)?;
     check_replication_factors(&state, ids)?;
-    record.set_cordoned(&(&record.cordoned()? | ids))?;
+    let (cordoned, drained) = (&record.cordoned()? | ids, record.drained()?);
+    record.set_cordoned(&cordoned, &(&drained - ids))?;
     let mut client = release.broker_client(0..brokers)?;
     milena_client::run(async {
         let drained = drain(&mut client, ids, throttle).await;
@@ -119,8 +84,9 @@ fn remove_brokers(release: &Release, record: &Record, ids: &BTreeSet<i32>) -> Re
                 }
             }
         }
-        drained.map_err(text)
-    })
+        drained
+    })?;
+    record.set_cordoned(&cordoned, &(&drained | ids))
 }
 
 pub fn throttle(release: &Release) -> Result<Option<u64>, String> {
@@ -150,22 +116,46 @@ fn check_replication_factors(state: &State, leaving: &BTreeSet<i32>) -> Result<(
     Ok(())
 }
 
+/// Ends when one snapshot shows all brokers empty. A broker that was down can return while another one is drained, and
+/// receive new replicas, because only a running broker can be cordoned.
 async fn drain(
     client: &mut Client,
     ids: &BTreeSet<i32>,
     throttle: Option<u64>,
-) -> Result<(), Failure> {
-    // This also gives the client the addresses of the brokers.
-    let state = State::fetch(client).await?;
-    // All are cordoned first, so that no replica moves from one leaving broker to another.
-    for id in ids.iter().filter(|id| state.snapshot.is_live(**id)) {
-        let (broker, all) = (Resource::Broker(*id), Change::Set("*".into()));
-        alter_one(client, broker, "cordoned.log.dirs", all).await?;
+) -> Result<(), String> {
+    for _ in 0..ROUNDS_MAX {
+        // This also gives the client the addresses of the brokers.
+        let state = State::fetch(client).await.map_err(text)?;
+        let pending = not_removable(&state, ids).map_err(text)?;
+        if pending.is_empty() {
+            return Ok(());
+        }
+        // All are cordoned first, so that no replica moves from one leaving broker to another.
+        for id in pending.iter().filter(|id| state.snapshot.is_live(**id)) {
+            let (broker, all) = (Resource::Broker(*id), Change::Set("*".into()));
+            let cordoned = alter_one(client, broker, "cordoned.log.dirs", all).await;
+            cordoned.map_err(text)?;
+        }
+        for id in pending.iter().rev() {
+            let drained = decommission_if_known(client, *id, throttle, false).await;
+            drained.map_err(text)?;
+        }
+        std::thread::sleep(RETRY_INTERVAL);
     }
-    for id in ids.iter().rev() {
-        decommission_if_known(client, *id, throttle, false).await?;
+    Err("the leaving brokers keep receiving replicas or restarting".into())
+}
+
+/// The brokers that have a replica or a vote, or that can still receive replicas.
+fn not_removable(state: &State, ids: &BTreeSet<i32>) -> Result<Vec<i32>, Failure> {
+    let mut pending = Vec::new();
+    for id in ids {
+        let broker = Standing::of(state, *id)?;
+        let is_known = broker.is_registered || broker.is_running || broker.replicas > 0;
+        if is_known && (!broker.is_safe_to_stop() || broker.is_running && !broker.is_cordoned) {
+            pending.push(*id);
+        }
     }
-    Ok(())
+    Ok(pending)
 }
 
 /// A broker is unknown if its pod has never started, or if it has been unregistered.
@@ -207,30 +197,8 @@ pub async fn decommission_if_known(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-
-    #[test]
-    fn the_nodes_that_leave_follow_from_the_stateful_set() {
-        let plan = |pods: i32, brokers: i32, voters: &str, layout: &str| {
-            let current = json!({
-                "metadata": {"annotations": {"milena/layout": "a", "milena/brokers": "4", "milena/voters": "0,1,2"}},
-                "spec": {"replicas": pods},
-            });
-            let leaving = leaving(&current, brokers, &parse_ids(voters).unwrap(), layout)?;
-            Ok::<_, String>(format!("{:?} {:?}", leaving.brokers, leaving.voters))
-        };
-        assert_eq!(plan(4, 6, "0,1,2,3,4", "a").unwrap(), "{} {}");
-        assert_eq!(plan(4, 2, "0", "a").unwrap(), "{2, 3} {1, 2}");
-        assert_eq!(plan(3, 3, "0,1,2", "a").unwrap(), "{3} {}");
-        assert_eq!(plan(5, 4, "0,1,2", "a").unwrap(), "{4} {}");
-        assert!(plan(4, 4, "0,1,2", "b").is_err());
-
-        let newer = json!({"metadata": {"annotations": {"milena/format-version": "2"}}});
-        let error = leaving(&newer, 1, &BTreeSet::new(), "a").unwrap_err();
-        assert!(error.contains("format version 2"), "{error}");
-    }
+    use crate::kubernetes::parse_ids;
 
     #[test]
     fn the_quorum_shrinks_only_to_running_voters() {

@@ -1,39 +1,74 @@
-//! The hook after an installation, an upgrade or a rollback. Pods may be restarting, so each step is retried.
+//! The hook after an installation, an upgrade or a rollback. Pods may be restarting, so requests are retried.
 
 use std::time::Duration;
 
 use milena_admin::balance::{State, decommission};
 use milena_base::ScramMechanism;
 use milena_client::{Client, users};
+use serde_json::Value;
 
 use super::api::Api;
-use super::record::Record;
+use super::record::{self, Record};
 use super::scale_down::{decommission_if_known, throttle};
-use super::{Release, log, quorum, retry, text};
+use super::workloads::Workloads;
+use super::{Release, SHARED_DIR, acls, log, min_isr, quorum, restart, retry, text, topics};
 use crate::variables::Environment;
 
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn run(release: &Release) -> Result<(), String> {
     let (api, name) = (&Api::new(release)?, release.name);
-    let record = Record { api, name };
-    let (brokers, throttle) = (release.brokers()?, throttle(release)?);
-    let client = || release.broker_client(0..brokers);
-    for (user, password) in passwords(release.environment)? {
+    let (record, workloads) = (Record { api, name }, Workloads { release, api });
+    let passwords = passwords(release.environment)?;
+    // The restarts come first, because the cluster may not work without them.
+    if release.restarts().is_some() {
+        restart::run(&workloads)?;
+    }
+    let mut results = vec![
+        set_passwords(release, &passwords),
+        settle_brokers(release, &record),
+    ];
+    if release.restarts().is_some() {
+        results.push(retry(|| min_isr::apply(&workloads, &record)));
+        results.push(record.set(&record::topology(release)));
+        results.extend(apply_declared(&workloads, &record)?);
+    }
+    results.push(retry(|| milena_client::run(settle_quorum(release))));
+    // One failure does not keep the other steps from running.
+    let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors.join("; "))
+    }
+}
+
+fn set_passwords(release: &Release, passwords: &[(&str, &str)]) -> Result<(), String> {
+    let brokers = release.brokers()?;
+    for (user, password) in passwords {
         let iterations = ScramMechanism::ITERATIONS_MIN;
-        let set = ScramMechanism::ALL.map(|it| (it, iterations, password.to_owned()));
+        let set = ScramMechanism::ALL.map(|it| (it, iterations, (*password).to_owned()));
         retry(|| {
-            milena_client::run(users::alter_credentials(&mut client()?, user, &set, &[]))
-                .map_err(text)
+            let client = &mut release.broker_client(0..brokers)?;
+            milena_client::run(users::alter_credentials(client, user, &set, &[])).map_err(text)
         })?;
         log(format_args!("The password of {user} is set."));
     }
-    let mut cordoned = retry(|| record.cordoned())?;
+    Ok(())
+}
+
+/// Unregisters the brokers that have left, and lifts the cordons of those that have returned.
+fn settle_brokers(release: &Release, record: &Record) -> Result<(), String> {
+    let (brokers, throttle) = (release.brokers()?, throttle(release)?);
+    let client = || release.broker_client(0..brokers);
+    let (mut cordoned, mut drained) = retry(|| Ok((record.cordoned()?, record.drained()?)))?;
     for id in cordoned.clone() {
         if id < brokers {
+            drained.remove(&id);
+            retry(|| record.set_cordoned(&cordoned, &drained))?;
             retry(|| milena_client::run(lift_cordon(&mut client()?, id)))?;
             cordoned.remove(&id);
-            retry(|| record.set_cordoned(&cordoned))?;
+            retry(|| record.set_cordoned(&cordoned, &drained))?;
         } else {
             retry(|| {
                 milena_client::run(decommission_if_known(&mut client()?, id, throttle, true))
@@ -41,7 +76,34 @@ pub fn run(release: &Release) -> Result<(), String> {
             })?;
         }
     }
-    retry(|| milena_client::run(settle_quorum(release)))
+    Ok(())
+}
+
+/// Returns the results for the topics and for the ACLs.
+fn apply_declared(
+    workloads: &Workloads,
+    record: &Record,
+) -> Result<[Result<(), String>; 2], String> {
+    let release = workloads.release;
+    let path = format!("{SHARED_DIR}/declared.json");
+    let declared = std::fs::read(&path).map_err(|error| format!("{path}: {error}"))?;
+    let declared: Value = serde_json::from_slice(&declared).map_err(text)?;
+    let client = || release.broker_client(0..release.brokers()?);
+    let mut warnings = Vec::new();
+    let topics = milena_client::run(topics::apply(
+        &mut client()?,
+        &declared["topics"],
+        &mut warnings,
+    ));
+    for warning in warnings {
+        workloads.warn("TopicDiffers", &warning);
+    }
+    // Without an authorizer, ACLs can be neither created nor deleted.
+    let acls = match &declared["acls"] {
+        Value::Null => Ok(()),
+        declared => acls::apply(&client, record, declared),
+    };
+    Ok([topics, acls])
 }
 
 /// The users and their passwords, from the variables `MILENA_USER_N` and `MILENA_PASSWORD_N`.

@@ -1,0 +1,189 @@
+//! The ACLs of the value `acls`. The record lists those that the chart has created, and only they are ever deleted.
+
+use std::collections::BTreeSet;
+
+use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
+use milena_client::{Client, Error, Target};
+use milena_protocol::create_acls_request::AclCreation;
+use milena_protocol::delete_acls_request::DeleteAclsFilter;
+use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, Str};
+use serde_json::{Value, json};
+
+use super::record::{ACLS, Record};
+use super::{log, text};
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Acl {
+    resource_type: ResourceType,
+    name: String,
+    pattern_type: PatternType,
+    principal: String,
+    host: String,
+    operation: AclOperation,
+    permission: Permission,
+}
+
+type Acls = BTreeSet<Acl>;
+
+pub fn apply(
+    client: &dyn Fn() -> Result<Client, String>,
+    record: &Record,
+    declared: &Value,
+) -> Result<(), String> {
+    let declared = parse(declared)?;
+    let recorded = record.get(ACLS)?.unwrap_or_else(|| "[]".into());
+    let mut owned = parse(&serde_json::from_str(&recorded).map_err(text)?)?;
+    if declared.is_empty() && owned.is_empty() {
+        return Ok(());
+    }
+    let missing = &declared - &milena_client::run(describe(&mut client()?)).map_err(text)?;
+    let obsolete = &owned - &declared;
+    // The record comes first, so that an interruption leaves no ACL that the chart would take for the operator's.
+    owned.extend(missing.iter().cloned());
+    record.set(&[(ACLS, to_json(&owned))])?;
+    if !missing.is_empty() {
+        milena_client::run(create(&mut client()?, &missing)).map_err(text)?;
+    }
+    if !obsolete.is_empty() {
+        milena_client::run(delete(&mut client()?, &obsolete)).map_err(text)?;
+    }
+    let (created, deleted) = (missing.len(), obsolete.len());
+    log(format_args!("ACLs: {created} created, {deleted} deleted."));
+    record.set(&[(ACLS, to_json(&(&owned - &obsolete)))])
+}
+
+/// The declaration and the record have the same format: a list of entries, each with several operations.
+fn parse(entries: &Value) -> Result<Acls, String> {
+    let mut acls = Acls::new();
+    for entry in entries.as_array().ok_or("the ACLs are not a list")? {
+        let invalid = || format!("this ACL is invalid: {entry}");
+        for operation in entry["operations"].as_array().ok_or_else(invalid)? {
+            acls.insert(parse_one(entry, operation).ok_or_else(invalid)?);
+        }
+    }
+    Ok(acls)
+}
+
+fn parse_one(entry: &Value, operation: &Value) -> Option<Acl> {
+    let field = |key: &str| entry[key].as_str();
+    Some(Acl {
+        resource_type: ResourceType::from_name(field("resourceType")?)?,
+        name: field("name")?.into(),
+        pattern_type: PatternType::from_name(field("patternType").unwrap_or("literal"))?,
+        principal: field("principal")?.into(),
+        host: field("host").unwrap_or("*").into(),
+        operation: AclOperation::from_name(operation.as_str()?)?,
+        permission: Permission::from_name(field("permission").unwrap_or("allow"))?,
+    })
+}
+
+fn to_json(acls: &Acls) -> String {
+    let entry = |acl: &Acl| {
+        json!({
+            "resourceType": acl.resource_type.name(),
+            "name": acl.name,
+            "patternType": acl.pattern_type.name(),
+            "principal": acl.principal,
+            "host": acl.host,
+            "operations": [acl.operation.name()],
+            "permission": acl.permission.name(),
+        })
+    };
+    Value::from_iter(acls.iter().map(entry)).to_string()
+}
+
+async fn describe(client: &mut Client) -> Result<Acls, Error> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ResourceType::Any.code(),
+        resource_name_filter: None,
+        pattern_type_filter: PatternType::Any.code(),
+        principal_filter: None,
+        host_filter: None,
+        operation: AclOperation::Any.code(),
+        permission_type: Permission::Any.code(),
+    };
+    let response = client.call("describeAcls", Target::Any, &request).await?;
+    Error::check(response.error_code, response.error_message.as_deref())?;
+    let acls = response.resources.iter().flat_map(|resource| {
+        resource.acls.iter().filter_map(|acl| {
+            Some(Acl {
+                resource_type: ResourceType::from_code(resource.resource_type)?,
+                name: resource.resource_name.to_string(),
+                pattern_type: PatternType::from_code(resource.pattern_type)?,
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: AclOperation::from_code(acl.operation)?,
+                permission: Permission::from_code(acl.permission_type)?,
+            })
+        })
+    });
+    Ok(acls.collect())
+}
+
+async fn create(client: &mut Client, acls: &Acls) -> Result<(), Error> {
+    let creation = |acl: &Acl| AclCreation {
+        resource_type: acl.resource_type.code(),
+        resource_name: Str::copy(&acl.name),
+        resource_pattern_type: acl.pattern_type.code(),
+        principal: Str::copy(&acl.principal),
+        host: Str::copy(&acl.host),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    };
+    let request = CreateAclsRequest {
+        creations: acls.iter().map(creation).collect(),
+    };
+    let attempt = async |client: &mut Client| {
+        let controller = client.connection(Target::Controller).await?;
+        let response = controller.call(&request).await?;
+        let mut results = response.results.iter();
+        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+    };
+    client.retry("createAcls", attempt).await
+}
+
+async fn delete(client: &mut Client, acls: &Acls) -> Result<(), Error> {
+    let filter = |acl: &Acl| DeleteAclsFilter {
+        resource_type_filter: acl.resource_type.code(),
+        resource_name_filter: Some(Str::copy(&acl.name)),
+        pattern_type_filter: acl.pattern_type.code(),
+        principal_filter: Some(Str::copy(&acl.principal)),
+        host_filter: Some(Str::copy(&acl.host)),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    };
+    let request = DeleteAclsRequest {
+        filters: acls.iter().map(filter).collect(),
+    };
+    let attempt = async |client: &mut Client| {
+        let controller = client.connection(Target::Controller).await?;
+        for result in controller.call(&request).await?.filter_results {
+            Error::check(result.error_code, result.error_message.as_deref())?;
+            let mut matches = result.matching_acls.iter();
+            matches.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))?;
+        }
+        Ok(())
+    };
+    client.retry("deleteAcls", attempt).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_holds_the_same_acls_as_their_declaration() {
+        let entry = |operation: &str| {
+            json!([{
+                "principal": "User:a",
+                "resourceType": "transactionalId",
+                "name": "t",
+                "operations": ["Write", operation],
+            }])
+        };
+        let acls = parse(&entry("DescribeConfigs")).unwrap();
+        assert_eq!(acls.len(), 2);
+        assert_eq!(parse(&to_json(&acls).parse().unwrap()), Ok(acls));
+        assert!(parse(&entry("Eat")).is_err());
+    }
+}

@@ -1,0 +1,169 @@
+//! The hook before an upgrade or a rollback. If it fails, Helm changes nothing.
+//!
+//! The current size is read from the StatefulSet. An upgrade that removes no node therefore does not need a working
+//! cluster, and can repair a broken one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::api::Api;
+use super::record::{self, Record};
+use super::scale_down::{self, Leaving};
+use super::workloads::{Pod, StatefulSet, Workloads};
+use super::{
+    FIRST_CONTROLLER_ID, Release, Restarts, check_format, config_check, min_isr, parse_ids,
+    parse_number, retry, stop_check,
+};
+
+pub fn run(release: &Release) -> Result<(), String> {
+    let (api, name) = (&Api::new(release)?, release.name);
+    let (record, workloads) = (Record { api, name }, Workloads { release, api });
+    let (nodes, layout) = (release.nodes()?, release.variable("MILENA_LAYOUT")?);
+    let current = workloads.set(name.into(), 0)?;
+    let leaving = current.map(|set| leaving(&set, &nodes, &release.voters, layout));
+    let leaving = leaving.transpose()?;
+    let Some(restarts) = release.restarts() else {
+        return scale_down::run(release, &record, &leaving.unwrap_or_default());
+    };
+    if restarts == Restarts::Checked {
+        config_check::run(release)?;
+    }
+    let (sets, pods) = (workloads.sets()?, workloads.pods()?);
+    let leaving = match leaving {
+        Some(leaving) => leaving,
+        None => leaving_without_set(&workloads, &record, &pods)?,
+    };
+    if restarts == Restarts::Checked {
+        check_orphans(&workloads, &sets, &pods)?;
+    }
+    scale_down::run(release, &record, &leaving)?;
+    // If the record is missing, the next pod that starts creates it with these entries.
+    if record.exists()? {
+        min_isr::remember(&record)?;
+        record.set(&record::topology(release))?;
+    }
+    for set in &sets {
+        // If the previous upgrade did not finish, any pod may still be starting because of it.
+        let first_new = set.hold().map_or(set.replicas(), |_| 0);
+        workloads.hold(set, first_new)?;
+    }
+    Ok(())
+}
+
+fn check_layout(installed: &str, layout: &str) -> Result<(), String> {
+    if installed == layout {
+        return Ok(());
+    }
+    Err(format!(
+        "the cluster was installed with {installed}, which cannot change to {layout}"
+    ))
+}
+
+fn leaving(
+    current: &StatefulSet,
+    nodes: &BTreeSet<i32>,
+    voters: &BTreeSet<i32>,
+    layout: &str,
+) -> Result<Leaving, String> {
+    let annotation = |key: &str| {
+        let value = current.annotation(key);
+        value.ok_or_else(|| format!("the StatefulSet has no annotation {key}"))
+    };
+    check_format("the StatefulSet", annotation("milena/format-version").ok())?;
+    check_layout(annotation("milena/layout")?, layout)?;
+    // The two numbers differ after `kubectl scale`.
+    let count = parse_number(annotation("milena/brokers")?)?.max(current.replicas());
+    Ok(Leaving {
+        brokers: (0..count).filter(|id| !nodes.contains(id)).collect(),
+        voters: &parse_ids(annotation("milena/voters")?)? - voters,
+    })
+}
+
+/// A missing StatefulSet can mean a first installation by Argo CD, an installation over kept volumes, or a deletion
+/// with `--cascade=orphan`. The pods, the volumes and the record show which nodes exist.
+fn leaving_without_set(
+    workloads: &Workloads,
+    record: &Record,
+    pods: &BTreeMap<i32, Pod>,
+) -> Result<Leaving, String> {
+    let release = workloads.release;
+    let mut existing = &workloads.volumes()? - &record.drained()?;
+    existing.extend(pods.keys());
+    let mut voters = record.ids(record::VOTERS)?;
+    voters.extend(pods.keys().filter(|id| **id >= FIRST_CONTROLLER_ID));
+    if !pods.is_empty() {
+        if let Some(installed) = record.get(record::LAYOUT)? {
+            check_layout(&installed, release.variable("MILENA_LAYOUT")?)?;
+        } else if !voters.iter().any(|id| *id >= FIRST_CONTROLLER_ID) {
+            // The record is from an earlier chart.
+            voters.extend(scale_down::voters(release)?.iter().map(|it| it.replica_id));
+        }
+    }
+    let brokers = existing.range(release.brokers()?..FIRST_CONTROLLER_ID);
+    let leaving = Leaving {
+        brokers: brokers.copied().collect(),
+        voters: &voters - &release.voters,
+    };
+    match leaving.brokers.union(&leaving.voters).last() {
+        Some(id) if pods.is_empty() && !existing.is_empty() => Err(format!(
+            "{} still has data or a vote; install with the previous replicas and controllers, and then scale down",
+            release.pod(*id)
+        )),
+        _ if pods.is_empty() => Ok(Leaving::default()),
+        _ => Ok(leaving),
+    }
+}
+
+/// A StatefulSet that does not exist cannot be held. If the pod template changes, Kubernetes stops its last pod at once.
+fn check_orphans(
+    workloads: &Workloads,
+    sets: &[StatefulSet],
+    pods: &BTreeMap<i32, Pod>,
+) -> Result<(), String> {
+    let (release, nodes) = (workloads.release, workloads.release.nodes()?);
+    for ids in [0..FIRST_CONTROLLER_ID, FIRST_CONTROLLER_ID..i32::MAX] {
+        let is_orphaned = sets.iter().all(|set| set.first_node != ids.start);
+        let last = pods.range(ids).rfind(|(id, _)| nodes.contains(id));
+        if let Some((id, pod)) = last.filter(|(_, pod)| is_orphaned && pod.is_ready) {
+            let reason = |cause| format!("{} cannot stop yet: {cause}", pod.name);
+            retry(|| stop_check::check(release, *id).map_err(reason))?;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn set(object: Value) -> StatefulSet {
+        StatefulSet {
+            name: "k".into(),
+            first_node: 0,
+            object,
+        }
+    }
+
+    #[test]
+    fn the_nodes_that_leave_follow_from_the_stateful_set() {
+        let plan = |pods: i32, brokers: i32, voters: &str, layout: &str| {
+            let current = set(json!({
+                "metadata": {"annotations": {"milena/layout": "a", "milena/brokers": "4", "milena/voters": "0,1,2"}},
+                "spec": {"replicas": pods},
+            }));
+            let (nodes, voters) = ((0..brokers).collect(), parse_ids(voters).unwrap());
+            let leaving = leaving(&current, &nodes, &voters, layout)?;
+            Ok::<_, String>(format!("{:?} {:?}", leaving.brokers, leaving.voters))
+        };
+        assert_eq!(plan(4, 6, "0,1,2,3,4", "a").unwrap(), "{} {}");
+        assert_eq!(plan(4, 2, "0", "a").unwrap(), "{2, 3} {1, 2}");
+        assert_eq!(plan(3, 3, "0,1,2", "a").unwrap(), "{3} {}");
+        assert_eq!(plan(5, 4, "0,1,2", "a").unwrap(), "{4} {}");
+        assert!(plan(4, 4, "0,1,2", "b").is_err());
+
+        let newer = set(json!({"metadata": {"annotations": {"milena/format-version": "2"}}}));
+        let error = leaving(&newer, &BTreeSet::new(), &BTreeSet::new(), "a").unwrap_err();
+        assert!(error.contains("format version 2"), "{error}");
+    }
+}

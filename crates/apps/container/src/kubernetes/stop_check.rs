@@ -1,0 +1,151 @@
+//! Decides whether a node can stop now, and if not, whether waiting for other nodes would help.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use milena_admin::Snapshot;
+use milena_admin::health::{Report, safe_to_stop};
+
+use super::{CONTROLLER_PORT, FIRST_CONTROLLER_ID, INTERNAL_PORT, Release, text};
+
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns what the stop interrupts, if no wait can avoid that. An error is a reason to wait.
+pub fn check(release: &Release, node: i32) -> Result<Option<String>, String> {
+    let nodes = release.nodes()?;
+    if nodes.len() == 1 {
+        return Ok(Some("It is the only node.".into()));
+    }
+    let mut client = release.broker_client(0..release.brokers()?)?;
+    let snapshot = milena_client::run(Snapshot::take(&mut client, SNAPSHOT_TIMEOUT));
+    verdict(snapshot.map_err(text)?, node, &nodes)
+}
+
+/// Whether the node accepts connections from other nodes.
+pub fn is_listening(release: &Release, node: i32) -> bool {
+    let ports = [
+        (node < FIRST_CONTROLLER_ID).then_some(INTERNAL_PORT),
+        release.voters.contains(&node).then_some(CONTROLLER_PORT),
+    ];
+    let host = release.host(node);
+    let connect = |port| milena_client::run(milena_client::reach(&host, port, CONNECT_TIMEOUT));
+    ports
+        .into_iter()
+        .flatten()
+        .any(|port| connect(port).is_ok())
+}
+
+fn verdict(
+    mut snapshot: Snapshot,
+    node: i32,
+    nodes: &BTreeSet<i32>,
+) -> Result<Option<String>, String> {
+    let now = problems(&snapshot, node)?;
+    if now.is_empty() {
+        return Ok(None);
+    }
+    assume_caught_up(&mut snapshot, node, nodes);
+    if problems(&snapshot, node)? == now {
+        Ok(Some(now))
+    } else {
+        Err(now)
+    }
+}
+
+fn problems(snapshot: &Snapshot, node: i32) -> Result<String, String> {
+    let mut report = Report::default();
+    safe_to_stop(snapshot, node, &mut report);
+    if let Some(unchecked) = report.unchecked.first() {
+        return Err(unchecked.reason.clone());
+    }
+    let messages: Vec<_> = report.findings.into_iter().map(|it| it.message).collect();
+    Ok(messages.join(" "))
+}
+
+/// Changes the snapshot to the best state that waiting can reach: all other `nodes` are running and in sync.
+fn assume_caught_up(snapshot: &mut Snapshot, node: i32, nodes: &BTreeSet<i32>) {
+    let is_other = |id: &i32| *id != node && nodes.contains(id);
+    for broker in snapshot.brokers.values_mut().filter(|it| is_other(&it.id)) {
+        broker.reached = Ok(());
+    }
+    let topics = snapshot.topics.values_mut();
+    for partition in topics.flat_map(|topic| topic.partitions.values_mut()) {
+        partition.isr.retain(|id| !is_other(id));
+        let others = partition.replicas.iter().copied().filter(is_other);
+        partition.isr.extend(others);
+    }
+    let voters = snapshot.quorum.iter_mut().flat_map(|it| &mut it.voters);
+    for voter in voters.filter(|voter| is_other(&voter.replica_id)) {
+        voter.last_caught_up_timestamp = i64::MAX;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use milena_admin::configs::Configs;
+    use milena_admin::snapshot::{Partition, Quorum, ReplicaState, Topic};
+    use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
+
+    use super::*;
+
+    /// Decides about node 2 of three voters, with one partition whose `min.insync.replicas` is 2.
+    fn decide(replicas: &[i32], isr: &[i32], lagging_voter: i32) -> Result<bool, String> {
+        let minimum = DescribeConfigsResourceResult {
+            value: Some("2".into()),
+            ..Default::default()
+        };
+        let partition = Partition {
+            replicas: replicas.into(),
+            isr: isr.into(),
+            ..Partition::default()
+        };
+        let topic = Topic {
+            is_internal: false,
+            error: None,
+            partitions: BTreeMap::from([(0, partition)]),
+            configs: Ok(Configs([("min.insync.replicas".into(), minimum)].into())),
+        };
+        let voter = |replica_id| ReplicaState {
+            replica_id,
+            last_fetch_timestamp: 60_000,
+            last_caught_up_timestamp: if replica_id == lagging_voter {
+                0
+            } else {
+                60_000
+            },
+            ..ReplicaState::default()
+        };
+        let snapshot = Snapshot {
+            cluster_id: String::new(),
+            taken_ms: 0,
+            brokers: BTreeMap::new(),
+            lists_fenced_brokers: true,
+            topics: BTreeMap::from([("t".into(), topic)]),
+            default_configs: Ok(Configs::default()),
+            reassignments: Ok(BTreeMap::new()),
+            quorum: Ok(Quorum {
+                voters: (0..3).map(voter).collect(),
+                ..Quorum::default()
+            }),
+            features: BTreeMap::new(),
+        };
+        verdict(snapshot, 2, &(0..3).collect()).map(|warning| warning.is_some())
+    }
+
+    #[test]
+    fn a_stop_waits_only_if_another_node_can_make_it_safer() {
+        let (safe, unavoidable) = (Ok(false), Ok(true));
+        assert_eq!(decide(&[0, 1, 2], &[0, 1, 2], -1), safe);
+        assert_eq!(decide(&[0, 1, 2], &[0, 1], 2), safe);
+        assert_eq!(decide(&[2], &[2], -1), unavoidable);
+        assert_eq!(decide(&[1, 2], &[1, 2], -1), unavoidable);
+        // No pod has broker 7.
+        assert_eq!(decide(&[1, 2, 7], &[1, 2], -1), unavoidable);
+        assert!(decide(&[0, 1, 2], &[1, 2], -1).is_err());
+        assert!(decide(&[1, 2], &[2], -1).is_err());
+        assert!(decide(&[2], &[2], 0).is_err());
+    }
+}

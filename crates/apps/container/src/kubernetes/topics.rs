@@ -1,0 +1,161 @@
+//! The topics of the value `topics`. They are created and extended, but never deleted.
+
+use milena_base::ErrorCode;
+use milena_client::{Client, Error, Target};
+use milena_protocol::create_partitions_request::CreatePartitionsTopic;
+use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::metadata_response::MetadataResponseTopic;
+use milena_protocol::{
+    CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest, Str,
+};
+use serde_json::Value;
+
+use super::{log, text};
+
+const TOPIC_RESOURCE: i8 = 2;
+const SET_OPERATION: i8 = 0;
+const TIMEOUT_MS: i32 = 20_000;
+/// Selects the broker's default number of partitions or replicas.
+const DEFAULT: i16 = -1;
+
+/// Applies all topics, even if some fail. `warnings` receives the differences that cannot be applied.
+pub async fn apply(
+    client: &mut Client,
+    declared: &Value,
+    warnings: &mut Vec<String>,
+) -> Result<(), String> {
+    let declared = declared.as_array().map_or(&[][..], Vec::as_slice);
+    if declared.is_empty() {
+        return Ok(());
+    }
+    let existing = client.metadata("listTopics", None).await.map_err(text)?;
+    let mut failures = Vec::new();
+    for topic in declared.iter().map(parse) {
+        let mut topics = existing.topics.iter();
+        let result = match topics.find(|it| it.name.as_ref() == Some(&topic.name)) {
+            Some(current) => {
+                warnings.extend(differences(&topic, current));
+                update(client, &topic, current.partitions.len()).await
+            }
+            None => create(client, &topic).await,
+        };
+        failures.extend(result.err().map(|it| format!("topic {}: {it}", topic.name)));
+    }
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(failures.join("; "))
+    }
+}
+
+/// The chart's schema has checked the types and ranges.
+fn parse(topic: &Value) -> CreatableTopic {
+    let number = |key: &str| topic[key].as_i64().unwrap_or(DEFAULT.into());
+    let config = |(key, value): (&String, &Value)| CreatableTopicConfig {
+        name: Str::copy(key),
+        value: value.as_str().map(Str::copy),
+    };
+    let configs = topic["config"].as_object().into_iter().flatten();
+    CreatableTopic {
+        name: Str::copy(topic["name"].as_str().unwrap_or_default()),
+        num_partitions: number("partitions").try_into().unwrap_or(i32::MAX),
+        replication_factor: number("replicationFactor").try_into().unwrap_or(i16::MAX),
+        configs: configs.map(config).collect(),
+        ..CreatableTopic::default()
+    }
+}
+
+fn differences(topic: &CreatableTopic, current: &MetadataResponseTopic) -> Vec<String> {
+    let (name, partitions) = (&topic.name, current.partitions.len());
+    let mut found = Vec::new();
+    if usize::try_from(topic.num_partitions).is_ok_and(|declared| declared < partitions) {
+        found.push(format!(
+            "Topic {name} keeps its {partitions} partitions, because their number cannot be lowered."
+        ));
+    }
+    // A partition that is being moved has additional replicas.
+    let factors = current.partitions.iter().map(|it| it.replica_nodes.len());
+    if let Some(factor) = factors.min()
+        && usize::try_from(topic.replication_factor).is_ok_and(|declared| declared != factor)
+    {
+        found.push(format!(
+            "Topic {name} keeps replication factor {factor}. Change it with `milena balance`."
+        ));
+    }
+    found
+}
+
+async fn create(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error> {
+    let request = CreateTopicsRequest {
+        topics: vec![topic.clone()],
+        timeout_ms: TIMEOUT_MS,
+        ..CreateTopicsRequest::default()
+    };
+    let attempt = async |client: &mut Client| {
+        let controller = client.connection(Target::Controller).await?;
+        let response = controller.call(&request).await?;
+        let mut results = response.topics.iter();
+        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+    };
+    let exists = ErrorCode::TopicAlreadyExists;
+    client.change("createTopics", exists, attempt).await?;
+    log(format_args!("Topic {} is created.", topic.name));
+    Ok(())
+}
+
+async fn update(
+    client: &mut Client,
+    topic: &CreatableTopic,
+    partitions: usize,
+) -> Result<(), Error> {
+    if !topic.configs.is_empty() {
+        set_configs(client, topic).await?;
+    }
+    if usize::try_from(topic.num_partitions).is_ok_and(|declared| declared > partitions) {
+        add_partitions(client, topic).await?;
+    }
+    Ok(())
+}
+
+async fn set_configs(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error> {
+    let set = |config: &CreatableTopicConfig| AlterableConfig {
+        name: config.name.clone(),
+        config_operation: SET_OPERATION,
+        value: config.value.clone(),
+    };
+    let request = IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: topic.name.clone(),
+            configs: topic.configs.iter().map(set).collect(),
+        }],
+        validate_only: false,
+    };
+    let attempt = async |client: &mut Client| {
+        let response = client.connection(Target::Any).await?.call(&request).await?;
+        let mut results = response.responses.iter();
+        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+    };
+    client.retry("incrementalAlterConfigs", attempt).await
+}
+
+async fn add_partitions(client: &mut Client, topic: &CreatableTopic) -> Result<(), Error> {
+    let request = CreatePartitionsRequest {
+        topics: vec![CreatePartitionsTopic {
+            name: topic.name.clone(),
+            count: topic.num_partitions,
+            assignments: None,
+        }],
+        timeout_ms: TIMEOUT_MS,
+        validate_only: false,
+    };
+    let attempt = async |client: &mut Client| {
+        let controller = client.connection(Target::Controller).await?;
+        let response = controller.call(&request).await?;
+        let mut results = response.results.iter();
+        results.try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref()))
+    };
+    let exists = ErrorCode::InvalidPartitions;
+    client.change("createPartitions", exists, attempt).await
+}
