@@ -1,4 +1,4 @@
-"""A real etcd and kube-apiserver with RBAC, in the network namespace of the test."""
+"""A real Kubernetes control plane with RBAC, in the network namespace of the test."""
 
 import base64
 import json
@@ -15,6 +15,7 @@ from typing import Any
 GATEWAY = "10.77.0.1"
 PORT = 6443
 TOKEN = "test-administrator"
+CONTROLLERS = ["statefulset", "job", "garbage-collector", "serviceaccount", "resourcequota", "persistentvolume-binder"]
 Object = dict[str, Any]
 
 
@@ -46,6 +47,7 @@ def certificate(directory: Path, common_name: str, names: list[str]) -> None:
 
 class ControlPlane:
     def __init__(self, programs: Path, home: Path) -> None:
+        self.programs, self.home = programs, home
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
         run("ip", "address", "add", f"{GATEWAY}/16", "dev", "pods")
@@ -71,9 +73,8 @@ class ControlPlane:
             "--service-cluster-ip-range=10.78.0.0/24",
             "--disable-admission-plugins=StorageObjectInUseProtection",
         ]
-        for name, flags in [("etcd", etcd), ("kube-apiserver", server)]:
-            with open(home / f"{name}.log", "w") as log:
-                subprocess.Popen([str(programs / name), *flags], stdout=log, stderr=log)
+        self.start("etcd", *etcd)
+        self.start("kube-apiserver", *server)
         self.kubeconfig = home / "kubeconfig"
         cluster = {"server": f"https://{GATEWAY}:{PORT}", "certificate-authority": f"{pki}/ca.crt"}
         config = {
@@ -86,9 +87,25 @@ class ControlPlane:
         self.kubeconfig.chmod(0o600)
         until("the API server is ready", self.is_ready)
         for index in range(3):
-            metadata = {"name": f"machine-{index}", "labels": {"topology.kubernetes.io/zone": f"zone-{index}"}}
-            status = {"addresses": [{"type": "InternalIP", "address": f"10.77.255.{index + 1}"}]}
-            self.send("POST", "/api/v1/nodes", {"metadata": metadata, "status": status})
+            self.register_node(index)
+
+    def start(self, program: str, *flags: str) -> None:
+        with open(self.home / f"{program}.log", "w") as log:
+            subprocess.Popen([str(self.programs / program), *flags], stdout=log, stderr=log)
+
+    def start_controllers(self) -> None:
+        flags = [f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0"]
+        self.start("kube-controller-manager", *flags, "--controllers=" + ",".join(f"{it}-controller" for it in CONTROLLERS))
+        self.start("kube-scheduler", *flags)
+
+    def register_node(self, index: int) -> None:
+        name = f"machine-{index}"
+        metadata = {"name": name, "labels": {"topology.kubernetes.io/zone": f"zone-{index}", "kubernetes.io/hostname": name}}
+        addresses = [{"type": "InternalIP", "address": f"10.77.255.{index + 1}"}]
+        status = {"addresses": addresses, "capacity": {"cpu": "64", "memory": "256Gi", "pods": "110"}}
+        self.send("POST", "/api/v1/nodes", {"metadata": metadata, "status": status})
+        # The API server taints a new node as not ready.
+        self.send("PATCH", f"/api/v1/nodes/{name}", {"spec": {"taints": None}})
 
     def is_ready(self) -> bool:
         try:
@@ -125,7 +142,8 @@ class Namespace:
         self.send("POST", "configmaps", {"metadata": {"name": "kube-root-ca.crt"}, "data": {"ca.crt": plane.ca}})
 
     def path(self, resource: str) -> str:
-        group = {"statefulsets": "apis/apps", "jobs": "apis/batch"}.get(resource.split("/")[0], "api")
+        groups = {"statefulsets": "apis/apps", "jobs": "apis/batch", "networkpolicies": "apis/networking.k8s.io"}
+        group = groups.get(resource.split("/")[0], "api")
         return f"/{group}/v1/namespaces/{self.name}/{resource}"
 
     def send(self, method: str, resource: str, body: Object | None = None) -> Object:

@@ -1,4 +1,4 @@
-"""Stands in for the kubelet, cluster DNS, and the controllers of StatefulSets, Jobs and load balancers.
+"""Runs the containers of a pod, as a kubelet's container runtime does.
 
 Everything about a pod comes from the API server. It runs as its own user, in its own network namespace, on a read-only
 root that contains only the binary and its libraries. Each new pod gets a new address.
@@ -12,15 +12,14 @@ import shutil
 import subprocess
 import threading
 import time
-import traceback
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
+from typing import Protocol
 
 from control_plane import GATEWAY, PORT, Namespace, Object, run, until
 
 ADDRESSES = itertools.count(2)
-HOSTS_BYTES = 8192
+HOSTS_BYTES = 16384
 
 
 class Machine:
@@ -53,9 +52,21 @@ class Machine:
             file.write("\n".join(["127.0.0.1 localhost", *lines, ""]).ljust(HOSTS_BYTES, "\n"))
 
 
+class Host(Protocol):
+    namespace: Namespace
+    machine: Machine
+
+    def claim(self, name: str) -> Path:
+        """The directory of a PersistentVolumeClaim."""
+
+
 class Pod:
-    def __init__(self, kubelet: "Kubelet", name: str, template: Object, claims: list[str], ordinal: int) -> None:
-        self.namespace, self.machine, self.name, self.template = kubelet.namespace, kubelet.machine, name, template
+    """`errors` receives the failures of its containers. `node` is its machine, unless the scheduler has chosen one."""
+
+    def __init__(self, host: Host, name: str, manifest: Object, errors: list[str], node: int = 0) -> None:
+        self.namespace, self.machine, self.name, self.errors = host.namespace, host.machine, name, errors
+        self.metadata, self.spec = manifest["metadata"], {"nodeName": f"machine-{node}"} | manifest["spec"]
+        self.phase = "Running"
         number = next(ADDRESSES)
         self.address = f"10.77.{number // 250}.{number % 250 + 1}"
         self.home = self.machine.home / "pods" / f"{self.namespace.name}-{name}-{number}"
@@ -65,11 +76,7 @@ class Pod:
         self.is_ready = self.is_stopping = False
         self.process: subprocess.Popen[bytes] | None = None
         self.lock = threading.Lock()
-        volumes = [{"name": claim, "persistentVolumeClaim": {"claimName": f"{claim}-{name}"}} for claim in claims]
-        spec = {**template["spec"], "volumes": template["spec"]["volumes"] + volumes, "nodeName": f"machine-{ordinal % 3}"}
-        # The API server validates the pod, checks it against the security standard, and adds the account's volume.
-        self.spec = self.namespace.send("POST", "pods?dryRun=All", {"metadata": {"name": name}, "spec": spec})["spec"]
-        self.volumes = {volume["name"]: self.create_volume(volume, kubelet) for volume in self.spec["volumes"]}
+        self.volumes = {volume["name"]: self.create_volume(volume, host) for volume in self.spec["volumes"]}
         self.sandbox = subprocess.Popen(["unshare", "--net", "sleep", "infinity"])
         network = f"/proc/{self.sandbox.pid}/ns/net"
         until("the network namespace exists", lambda: os.readlink(network) != os.readlink("/proc/self/ns/net"))
@@ -77,17 +84,34 @@ class Pod:
         run("ip", "link", "add", f"pod{number}", "up", "master", "pods", "type", "veth", "peer", "eth0", "netns", str(self.sandbox.pid))
         run(*self.enter, "sh", "-ec", f"ip link set lo up; ip address add {self.address}/16 dev eth0; ip link set eth0 up")
 
-    def create_volume(self, volume: Object, kubelet: "Kubelet") -> Path:
+    def create_volume(self, volume: Object, host: Host) -> Path:
         directory = self.home / volume["name"]
         if claim := volume.get("persistentVolumeClaim"):
-            directory = kubelet.claim(claim["claimName"])
+            directory = host.claim(claim["claimName"])
         directory.mkdir(exist_ok=True)
         os.chown(directory, 0, self.spec["securityContext"]["fsGroup"])
         directory.chmod(0o2775)
-        for source in volume.get("projected", {}).get("sources", [volume]):
-            for name, text in self.files(source).items():
-                (directory / name).write_text(text)
+        self.project(volume, directory)
         return directory
+
+    def project(self, volume: Object, directory: Path) -> None:
+        """Replaces all files of a volume at once."""
+        sources = volume.get("projected", {}).get("sources", [volume])
+        files = {name: text for source in sources for name, text in self.files(source).items()}
+        if not files:
+            return
+        version = directory / f"..{time.time_ns()}"
+        version.mkdir()
+        for name, text in files.items():
+            (version / name).write_text(text)
+            if not (directory / name).is_symlink():
+                (directory / name).symlink_to(f"..data/{name}")
+        (directory / "..new").symlink_to(version.name)
+        (directory / "..new").rename(directory / "..data")
+
+    def update_volumes(self) -> None:
+        for volume in self.spec["volumes"]:
+            self.project(volume, self.volumes[volume["name"]])
 
     def files(self, source: Object) -> dict[str, str]:
         try:
@@ -151,7 +175,17 @@ class Pod:
             return False
 
     def serve(self) -> None:
-        """Runs the containers until the pod is stopped. What would restart a container fails the test."""
+        """Runs the pod until it ends or is stopped. A container that would be restarted stays down, and is an error."""
+        try:
+            if self.spec["restartPolicy"] == "Never":
+                self.phase = "Succeeded" if self.start(self.spec["containers"][0]).wait() == 0 else "Failed"
+            else:
+                self.run_server()
+        except Exception as error:  # noqa: BLE001 - the main thread reports it
+            self.errors.append(repr(error))
+        self.is_ready = False
+
+    def run_server(self) -> None:
         for container in self.spec["initContainers"]:
             assert self.start(container).wait() == 0 or self.is_stopping, f"the init container of {self.name} failed"
         container = self.spec["containers"][0]
@@ -173,110 +207,3 @@ class Pod:
             self.process.wait(self.spec["terminationGracePeriodSeconds"])
         self.sandbox.kill()
         self.sandbox.wait()
-
-
-class Kubelet:
-    def __init__(self, machine: Machine, namespace: Namespace) -> None:
-        self.machine, self.namespace = machine, namespace
-        self.pods: dict[str, Pod] = {}
-        self.hooks: dict[str, Pod] = {}
-        # Pods that are not created, as if they could not be scheduled.
-        self.held: set[str] = set()
-        self.errors: list[str] = []
-        self.rounds = 0
-        self.is_settled = self.is_closed = False
-        self.lock = threading.RLock()
-        self.spawn(self.control)
-
-    def spawn(self, target: Callable[..., None], *arguments: object) -> None:
-        def guarded() -> None:
-            try:
-                target(*arguments)
-            except Exception:  # noqa: BLE001 - the main thread reports it
-                self.errors.append(traceback.format_exc())
-
-        threading.Thread(target=guarded, daemon=True).start()
-
-    def claim(self, name: str) -> Path:
-        if not self.namespace.find(f"persistentvolumeclaims/{name}"):
-            spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-            self.namespace.send("POST", "persistentvolumeclaims", {"metadata": {"name": name}, "spec": spec})
-        return self.machine.home / f"{self.namespace.name}-{name}"
-
-    def delete_volume(self, pod: str) -> None:
-        shutil.rmtree(self.claim(f"data-{pod}"))
-        self.namespace.send("DELETE", f"persistentvolumeclaims/data-{pod}")
-
-    def delete(self, name: str, kill: bool = False, with_volume: bool = False) -> None:
-        with self.lock:
-            self.pods.pop(name).stop(kill)
-            if with_volume:
-                self.delete_volume(name)
-
-    def control(self) -> None:
-        while not self.is_closed:
-            with self.lock:
-                self.reconcile()
-                self.rounds += 1
-            time.sleep(1)
-
-    def reconcile(self) -> None:
-        sets = self.namespace.items("statefulsets")
-        wanted = {f"{it['metadata']['name']}-{n}": (it["spec"], n) for it in sets for n in range(it["spec"]["replicas"])}
-        for name in sorted(self.pods.keys() - wanted.keys(), reverse=True):
-            self.delete(name)
-        for name in sorted(wanted.keys() - self.pods.keys() - self.held):
-            spec, ordinal = wanted[name]
-            assert spec["podManagementPolicy"] == "Parallel"
-            claims = [claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]]
-            self.pods[name] = Pod(self, name, spec["template"], claims, ordinal)
-            self.spawn(self.pods[name].serve)
-        self.publish()
-        outdated = [name for name, pod in self.pods.items() if pod.template != wanted[name][0]["template"]]
-        self.is_settled = not outdated and all(pod.is_ready for pod in self.pods.values())
-        for spec in [it["spec"] for it in sets]:
-            members = [name for name in wanted if wanted[name][0] is spec]
-            if all(name in self.pods and self.pods[name].is_ready for name in members):
-                for name in [name for name in members if name in outdated][-1:]:
-                    self.delete(name)
-        for job in self.namespace.items("jobs"):
-            if job["metadata"]["uid"] not in self.hooks:
-                pod = self.hooks[job["metadata"]["uid"]] = Pod(self, job["metadata"]["name"], job["spec"]["template"], [], 0)
-                self.spawn(self.run_job, pod)
-
-    def publish(self) -> None:
-        """Resolves the name of each Service to the pods that it selects."""
-        lines = []
-        for service in self.namespace.items("services"):
-            name, spec = service["metadata"]["name"], service["spec"]
-            host = f"{name}.{self.namespace.name}.svc.cluster.local"
-            if spec["type"] == "LoadBalancer":
-                host = f"{name}.balancer.test"
-                if not service["status"]["loadBalancer"]:
-                    self.namespace.send("PATCH", f"services/{name}/status", {"status": {"loadBalancer": {"ingress": [{"hostname": host}]}}})
-            for pod in self.pods.values():
-                labels = {**pod.template["metadata"]["labels"], "statefulset.kubernetes.io/pod-name": pod.name}
-                if spec["selector"].items() <= labels.items() and (pod.is_ready or spec.get("publishNotReadyAddresses")):
-                    lines.append(f"{pod.address} {pod.name}.{host}" if spec["clusterIP"] == "None" else f"{pod.address} {host}")
-        self.machine.set_hosts(lines)
-
-    def run_job(self, pod: Pod) -> None:
-        has_succeeded = pod.start(pod.spec["containers"][0]).wait() == 0
-        pod.stop()
-        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        kinds = ["SuccessCriteriaMet", "Complete"] if has_succeeded else ["FailureTarget", "Failed"]
-        status: Object = {"startTime": now, "conditions": [{"type": kind, "status": "True"} for kind in kinds]}
-        status |= {"succeeded": 1, "completionTime": now} if has_succeeded else {"failed": 1}
-        self.namespace.send("PATCH", f"jobs/{pod.name}/status", {"status": status})
-
-    def settle(self) -> None:
-        """Waits until all pods are up to date and ready."""
-        seen = self.rounds
-        until("all pods are ready", lambda: self.errors or self.rounds > seen + 1 and self.is_settled)
-        assert not self.errors, "\n".join(self.errors)
-
-    def close(self) -> None:
-        with self.lock:
-            self.is_closed = True
-            for name in list(self.pods):
-                self.delete(name, kill=True)

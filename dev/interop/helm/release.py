@@ -7,10 +7,12 @@ import time
 from pathlib import Path
 
 from control_plane import Namespace, Object, run, until
-from pods import Kubelet, Machine
+from kubelet import Kubelet
+from pods import Machine
 
 CHART = Path(__file__).resolve().parents[3] / "helm/milena"
 TOPIC = "load"
+QUICK = {"balancer.settle.ms": 2000, "offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0}
 # The address of a deleted pod does not respond at all, and the default timeouts would stall a client for 30 seconds.
 CLIENT_KEYS = "request.timeout.ms=8000\nsocket.connection.setup.timeout.ms=3000\n"
 
@@ -19,6 +21,7 @@ class Release:
     def __init__(self, helm: Path, machine: Machine, namespace: Namespace) -> None:
         self.program, self.machine, self.namespace = helm, machine, namespace
         self.kubelet = Kubelet(machine, namespace)
+        self.chart = CHART
         self.values: Object = {}
         self.domain = f"milena-headless.{namespace.name}.svc.cluster.local"
         self.service = f"milena.{namespace.name}.svc.cluster.local"
@@ -33,25 +36,44 @@ class Release:
         flags = [f"--kubeconfig={self.namespace.plane.kubeconfig}", f"--namespace={self.namespace.name}"]
         return run(self.program, *words, *flags, timeout=1000)
 
-    def apply(self, command: str = "upgrade", **changes: object) -> None:
-        """Installs or upgrades the release. The values of a refused upgrade are not kept."""
+    def apply(self, command: str = "upgrade", *flags: str, **changes: object) -> None:
+        """Installs or upgrades the release. The values of a failed upgrade are not kept."""
         file = self.machine.home / "values.json"
         file.write_text(json.dumps(self.values | changes))
-        self.helm(command, "milena", CHART, "--values", file, "--timeout=15m")
+        self.helm(command, "milena", self.chart, "--values", file, "--timeout=15m", *flags)
         self.values |= changes
         self.kubelet.settle()
 
-    def refuses(self, reason: str, **changes: object) -> None:
-        before = self.namespace.items("statefulsets")
+    def fails(self, reason: str, command: str = "upgrade", *flags: str, **changes: object) -> None:
         try:
-            self.apply("upgrade", **changes)
+            self.apply(command, *flags, **changes)
         except RuntimeError as error:
-            assert "pre-upgrade" in str(error), error
+            assert reason in str(error), error
         else:
-            raise AssertionError(f"the upgrade to {changes} succeeded")
-        log = list(self.kubelet.hooks.values())[-1].log.read_text()
-        assert reason in log, log
-        assert self.namespace.items("statefulsets") == before
+            raise AssertionError(f"helm {command} succeeded with {changes}")
+
+    def refuses(self, reason: str, **changes: object) -> None:
+        before = [it["spec"] for it in self.namespace.items("statefulsets")]
+        self.fails("pre-upgrade", **changes)
+        assert reason in self.hook_log(), self.hook_log()
+        assert [it["spec"] for it in self.namespace.items("statefulsets")] == before
+
+    def uninstall(self, volumes: int = 0) -> None:
+        self.helm("uninstall", "milena")
+        until("all pods have stopped", lambda: not self.kubelet.pods)
+        for ordinal in range(volumes):
+            self.kubelet.delete_volume(f"milena-{ordinal}")
+
+    def hook_log(self) -> str:
+        return self.kubelet.hooks[-1].log.read_text() if self.kubelet.hooks else ""
+
+    def warnings(self, reason: str) -> list[str]:
+        events = self.namespace.items("events?fieldSelector=source%3Dmilena")
+        return [event["message"] for event in events if event["reason"] == reason]
+
+    def min_isr(self) -> int:
+        (value,) = re.findall(r"^\s*min.insync.replicas=(\d+)", self.tool("kafka-configs", "--describe", "--all", "--topic", TOPIC), re.MULTILINE)
+        return int(value)
 
     def tool(self, name: str, *words: str) -> str:
         return run(self.machine.milena, name, "--bootstrap-server", self.bootstrap, "--command-config", self.client_file, *words)

@@ -1,13 +1,14 @@
 """Tests the Helm chart: scenarios.py MILENA PROGRAMS SCENARIO...
 
-PROGRAMS is the directory of helm, etcd and kube-apiserver. The test must be the first process of new network, mount and
-PID namespaces, as `cargo xtask interop helm kubernetes` starts it.
+PROGRAMS is the directory of Helm, etcd and the Kubernetes servers. The test must be the first process of new network,
+mount and PID namespaces, as `cargo xtask interop helm kubernetes` starts it.
 """
 
 import base64
 import json
 import os
 import re
+import socket
 import ssl
 import subprocess
 import sys
@@ -17,12 +18,11 @@ import time
 import urllib.request
 from pathlib import Path
 
+import upgrades
 import values
 from control_plane import ControlPlane, Namespace, certificate, run, until
 from pods import Machine
-from release import CHART, CLIENT_KEYS, Release
-
-QUICK = {"balancer.settle.ms": 2000, "offsets.topic.num.partitions": 3, "group.initial.rebalance.delay.ms": 0}
+from release import CHART, CLIENT_KEYS, QUICK, Release
 
 
 def http(url: str, headers: dict[str, str], body: object = None, tls: ssl.SSLContext | None = None) -> str:
@@ -60,25 +60,26 @@ def scale(release: Release, brokers: int) -> None:
     until("all brokers have replicas", lambda: release.hosts() == everyone)
 
 
-def uninstall(release: Release, volumes: int = 0) -> None:
-    release.helm("uninstall", "milena")
-    until("all pods have stopped", lambda: not release.kubelet.pods)
-    with release.kubelet.lock:
-        for ordinal in range(volumes):
-            release.kubelet.delete_volume(f"milena-{ordinal}")
+def machine_index(release: Release, pod: str) -> int:
+    return int(release.kubelet.pods[pod].spec["nodeName"].removeprefix("machine-"))
 
 
 def single(release: Release) -> None:
     enabled = {"enabled": True}
+    namespace = release.namespace
+    namespace.send("POST", "resourcequotas", {"metadata": {"name": "limits"}, "spec": {"hard": {"limits.memory": "64Gi", "limits.cpu": "64"}}})
+    until("the quota applies", lambda: namespace.send("GET", "resourcequotas/limits")["status"].get("used"))
+    release.values = {"resources": {"limits": {"memory": "1Gi", "cpu": "1"}}, "networkPolicy": enabled}
     release.apply("install", replicas=1, config=QUICK, console=enabled, schemaRegistry=enabled, external={"type": "NodePort"})
     quorum = release.quorum()
     port = release.namespace.send("GET", "services/milena-0-external")["spec"]["ports"][0]["nodePort"]
-    assert f"EXTERNAL://10.77.255.1:{port}" in release.tool("kafka-configs", "--describe", "--all", "--broker", "0")
+    assert f"EXTERNAL://10.77.255.{machine_index(release, 'milena-0') + 1}:{port}" in release.tool("kafka-configs", "--describe", "--all", "--broker", "0")
     check_web_services(release, {})
     release.start_load(partitions=1)
     release.passed("install")
-    release.apply(config=QUICK | {"num.partitions": 7})
-    assert "num.partitions=7" in release.tool("kafka-configs", "--describe", "--all", "--broker", "0")
+    release.apply(config=QUICK | {"num.partitions": 7}, topics=[{"name": "declared"}])
+    assert "PartitionCount: 7" in release.tool("kafka-topics", "--describe", "--topic", "declared")
+    assert "the only node" in release.warnings("UnsafeRestart")[0]
     assert release.quorum() == quorum
     release.passed("upgrade")
 
@@ -87,7 +88,7 @@ def combined(release: Release) -> None:
     kubelet = release.kubelet
     release.apply("install", config=QUICK)
     assert release.quorum()[1].keys() == {0, 1, 2}
-    assert [row[2] for _, row in sorted(release.brokers().items())] == ["zone-0", "zone-1", "zone-2"]
+    assert [row[2] for _, row in sorted(release.brokers().items())] == [f"zone-{machine_index(release, f'milena-{n}')}" for n in range(3)]
     release.start_load(partitions=10)
     release.passed("install")
 
@@ -97,6 +98,7 @@ def combined(release: Release) -> None:
     quorum, pods = release.quorum(), list(kubelet.pods.values())
     release.apply(config=QUICK | {"num.partitions": 7})
     assert release.quorum() == quorum and all(pod.is_stopping for pod in pods)
+    assert not release.warnings("UnsafeRestart")
     release.passed("rolling upgrade")
 
     kubelet.delete("milena-1", kill=True)
@@ -173,7 +175,10 @@ def separate(release: Release) -> None:
     users = [{"name": "admin", "secretName": "users", "superUser": True}, {"name": "app", "secretName": "users", "key": "app"}]
     enabled = {"enabled": True}
     security = {"tls": enabled, "auth": {"acls": True, "users": users}, "external": {"type": "LoadBalancer"}}
-    release.apply("install", config=QUICK, controllers={"separate": True}, console=enabled, schemaRegistry=enabled, **security)
+    controllers = {"separate": True, "nodeSelector": {"kubernetes.io/hostname": "machine-2"}}
+    release.values = {"nodeSelector": {"kubernetes.io/hostname": "machine-0"}}
+    release.apply("install", config=QUICK, controllers=controllers, console=enabled, schemaRegistry=enabled, **security)
+    assert {("controller" in pod, machine_index(release, pod)) for pod in release.kubelet.pods} == {(False, 0), (True, 2)}
     release.bootstrap = "milena-external.balancer.test:9095"
     assert is_refused("app", "first", "authorization") and is_refused("app", "second", "authentication")
     log_in("admin", "a,b=[c]")
@@ -197,7 +202,7 @@ def separate(release: Release) -> None:
     scale(release, 3)
     release.passed("3 to 4 to 3 brokers")
     for count in [1, 3]:
-        release.apply(controllers={"separate": True, "replicas": count})
+        release.apply(controllers=controllers | {"replicas": count})
         assert release.quorum()[1].keys() == set(range(1000, 1000 + count))
         release.passed(f"controllers.replicas={count}")
     flags = ["--bootstrap-server", f"milena-0.{release.domain}:9094", "--command-config", "/etc/milena/shared/client.properties"]
@@ -214,20 +219,24 @@ def growing(release: Release) -> None:
     for brokers in [3, 1, 3]:
         scale(release, brokers)
         assert release.quorum()[1].keys() == set(range(brokers))
+        assert release.min_isr() == min(brokers, 2)
         release.passed(f"replicas={brokers}, all of them voters")
 
-    uninstall(release)
-    release.apply("install")
-    assert release.quorum()[0] == cluster
+    release.uninstall()
+    release.fails("broker 1 was not drained", "install", replicas=1)
+    release.fails("node 1 is a voter", "install", controllers={"replicas": 1})
+    release.apply("install", config=QUICK | {"min.insync.replicas": 3})
+    assert (release.quorum()[0], release.min_isr()) == (cluster, 3)
     release.passed("uninstall and install")
 
-    uninstall(release, volumes=3)
-    try:
-        release.apply("install")
-    except RuntimeError as error:
-        assert "kubectl delete configmap" in str(error), error
-    else:
-        raise AssertionError("the chart was installed without the volumes of its cluster")
+    release.tool("kafka-configs", "--alter", "--entity-type", "brokers", "--entity-default", "--add-config", "min.insync.replicas=1")
+    release.uninstall()
+    release.apply("install", config=QUICK)
+    assert release.min_isr() == 1 and release.warnings("ConfigOverridden")
+    release.passed("the operator's min.insync.replicas is kept")
+
+    release.uninstall(volumes=3)
+    release.fails("kubectl delete configmap", "install")
     release.namespace.send("DELETE", "configmaps/milena-cluster")
     release.apply("install")
     assert release.quorum()[0] != cluster
@@ -239,6 +248,8 @@ def restored(release: Release) -> None:
     volumes = [{"name": "bucket", "persistentVolumeClaim": {"claimName": "bucket"}}]
     mounts = [{"name": "bucket", "mountPath": "/bucket"}]
     bucket = kubelet.claim("bucket")
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    release.namespace.send("POST", "persistentvolumeclaims", {"metadata": {"name": "bucket"}, "spec": claim})
     storage = {"url": "file:///bucket", "backupIntervalMs": 1000}
     config = QUICK | {"remote.storage.upload.max.age.ms": 1000, "remote.log.manager.task.interval.ms": 500, "remote.log.metadata.topic.num.partitions": 3}
     release.apply("install", config=config, tieredStorage=storage, extraVolumes=volumes, extraVolumeMounts=mounts)
@@ -258,7 +269,7 @@ def restored(release: Release) -> None:
         return re.search(rf"^load +3 +remote segments +{ends} ", plan.stdout, re.MULTILINE) is not None
 
     until("all records are in the bucket", is_uploaded, 90)
-    uninstall(release, volumes=3)
+    release.uninstall(volumes=3)
     release.namespace.send("DELETE", "configmaps/milena-cluster")
     run(milena, "restore", "-c", file, "--brokers", "0,1,2")
     run("chown", "-R", "1000:1000", volume)
@@ -270,7 +281,117 @@ def restored(release: Release) -> None:
     release.passed("install with a restored volume")
 
 
-SCENARIOS = {it.__name__: it for it in [single, combined, scaling, lost, separate, growing, restored]}
+def rotation(release: Release) -> None:
+    """Changes the CA twice: in one step, and then with a trust bundle as docs/kubernetes.md describes."""
+    kubelet, namespace, home = release.kubelet, release.namespace, release.machine.home
+    for ca in "abc":
+        certificate(home / ca, "milena", [f"DNS:*.{release.domain}", f"DNS:{release.service}"])
+    (home / "all.crt").write_text("".join((home / ca / "ca.crt").read_text() for ca in "abc"))
+    release.client_file.write_text(f"{CLIENT_KEYS}security.protocol=SSL\nssl.truststore.location={home}/all.crt\n")
+
+    def is_served(port: int, server_ca: str, client_ca: str, broker: int) -> bool:
+        tls = ssl.create_default_context(cafile=home / server_ca / "ca.crt")
+        tls.load_cert_chain(home / client_ca / "tls.crt", home / client_ca / "tls.key")
+        # With this version, the handshake itself fails if the client's certificate is rejected.
+        tls.maximum_version = ssl.TLSVersion.TLSv1_2
+        host = f"milena-{broker}.{release.domain}"
+        try:
+            with socket.create_connection((host, port), 30) as plain, tls.wrap_socket(plain, server_hostname=host):
+                return True
+        except (ssl.SSLError, ConnectionResetError):
+            return False
+
+    def change(own: str, trusted: str, has_bundle: bool) -> None:
+        namespace.set_secret("milena-tls", {name: (home / own / name).read_text() for name in ["ca.crt", "tls.crt", "tls.key"]})
+        if has_bundle:
+            namespace.send("PATCH", "configmaps/bundle", {"data": {"cas.pem": "".join((home / ca / "ca.crt").read_text() for ca in trusted)}})
+        for pod in list(kubelet.pods.values()):
+            pod.update_volumes()
+        checks = [(port, ca, broker) for port in [9093, 9094] for ca in "abc" for broker in range(len(kubelet.pods))]
+        until(f"only {trusted} is trusted", lambda: all(is_served(port, own, ca, broker) == (ca in trusted) for port, ca, broker in checks), 90)
+
+    def restart(step: str) -> None:
+        kubelet.delete("milena-2")
+        kubelet.settle()
+        release.passed(step)
+
+    change("a", "a", has_bundle=False)
+    release.apply("install", config=QUICK, tls={"enabled": True}, schemaRegistry={"enabled": True}, console={"enabled": True})
+    release.start_load(partitions=8)
+    change("b", "b", has_bundle=False)
+    restart("a new CA in one step")
+    until("the registry has its new certificate", lambda: all(is_served(8081, "b", "b", broker) for broker in range(3)), 90)
+    check_web_services(release, {}, ssl.create_default_context(cafile=home / "b/ca.crt"))
+
+    namespace.send("POST", "configmaps", {"metadata": {"name": "bundle"}, "data": {"cas.pem": (home / "b/ca.crt").read_text()}})
+    release.apply(tls={"enabled": True, "trustBundle": {"configMapName": "bundle", "key": "cas.pem"}})
+    for own, trusted in [("b", "bc"), ("c", "bc"), ("c", "c")]:
+        change(own, trusted, has_bundle=True)
+        restart(f"a certificate of CA {own}, and a bundle with {' and '.join(trusted)}")
+    scale(release, 4)
+    release.passed("the balancer of a controller that has not restarted")
+
+
+def declared(release: Release) -> None:
+    """Topics and ACLs, on a node without persistence and with an existing account."""
+    namespace, pki = release.namespace, release.machine.home / "declared"
+    certificate(pki, "milena", [f"DNS:*.{release.domain}"])
+    namespace.set_secret("milena-tls", {name: (pki / name).read_text() for name in ["ca.crt", "tls.crt", "tls.key"]})
+    namespace.set_secret("app", {"password": "app"})
+    namespace.send("POST", "serviceaccounts", {"metadata": {"name": "existing"}})
+    release.bootstrap = f"milena-0.{release.domain}:9094"
+    (pki / "both.pem").write_text((pki / "tls.key").read_text() + (pki / "tls.crt").read_text())
+    release.client_file.write_text(f"security.protocol=SSL\nssl.truststore.location={pki}/ca.crt\nssl.keystore.location={pki}/both.pem\n")
+
+    def acl(*operations: str) -> list[dict[str, object]]:
+        return [{"principal": "User:app", "resourceType": "topic", "name": "a", "operations": operations}]
+
+    def operations() -> set[str]:
+        return set(re.findall(r"operation=(\w+)", release.tool("kafka-acls", "--list")))
+
+    def describe(topic: str) -> str:
+        return release.tool("kafka-topics", "--describe", "--topic", topic)
+
+    release.values = {"replicas": 1, "storage": {"persistent": False}, "serviceAccount": {"create": False, "name": "existing"}}
+    security = {"tls": {"enabled": True}, "auth": {"acls": True, "users": [{"name": "app", "secretName": "app"}]}}
+    topics = [{"name": "a", "partitions": 2, "config": {"retention.ms": 86400000}}, {"name": "b"}]
+    release.apply("install", config=QUICK, topics=topics, acls=acl("Read", "Write"), **security)
+    assert not namespace.items("persistentvolumeclaims") and not namespace.find("serviceaccounts/milena")
+    assert "PartitionCount: 2" in describe("a") and "retention.ms=86400000" in describe("a")
+    assert operations() == {"READ", "WRITE"}
+
+    release.tool("kafka-acls", "--add", "--allow-principal", "User:app", "--operation", "Describe", "--topic", "a")
+    release.apply(topics=[{"name": "a", "partitions": 3, "config": {"retention.ms": 5}}], acls=acl("Read", "Describe"))
+    assert "PartitionCount: 3" in describe("a") and "retention.ms=5" in describe("a") and "PartitionCount: 1" in describe("b")
+    assert operations() == {"READ", "DESCRIBE"}
+    release.fails("post-upgrade", topics=[{"name": "bad", "config": {"retention.ms": "x"}}, {"name": "a", "partitions": 1}, {"name": "c"}], acls=[])
+    assert "topic bad" in release.hook_log() and "keeps its 3 partitions" in release.warnings("TopicDiffers")[0]
+    assert "PartitionCount: 1" in describe("c") and operations() == {"DESCRIBE"}
+
+    cluster, _ = release.quorum()
+    release.apply(config=QUICK | {"num.partitions": 7})
+    assert release.quorum()[0] != cluster and release.tool("kafka-topics", "--list").split() == ["a"]
+
+
+def ephemeral(release: Release) -> None:
+    kubelet = release.kubelet
+    release.apply("install", config=QUICK, storage={"persistent": False})
+    cluster, _ = release.quorum()
+    release.start_load(partitions=3)
+    release.apply(config=QUICK | {"num.partitions": 7})
+    assert release.quorum()[0] == cluster
+    release.passed("rolling upgrade without persistent volumes")
+    release.stop_load()
+    with kubelet.lock:
+        for pod in list(kubelet.pods):
+            kubelet.delete(pod, kill=True)
+    kubelet.settle()
+    new_cluster, voters = release.quorum()
+    assert new_cluster != cluster and voters.keys() == {0, 1, 2}
+
+
+ALL = [single, combined, scaling, lost, separate, growing, restored, rotation, declared, ephemeral, *upgrades.SCENARIOS]
+SCENARIOS = {it.__name__: it for it in ALL}
 
 
 def print_logs(home: Path, scenario: str) -> None:
@@ -291,6 +412,7 @@ def main() -> None:
         os.environ["HOME"] = directory
         try:
             plane, machine = ControlPlane(programs, home), Machine(milena, home)
+            plane.start_controllers()
             for name in sys.argv[3:]:
                 print(f"{name}:", flush=True)
                 if name == "values":

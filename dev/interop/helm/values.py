@@ -8,10 +8,25 @@ from pathlib import Path
 from control_plane import run
 from release import CHART
 
+DIGEST = "sha256:" + "0" * 64
 EVERYTHING = {
-    "controllers": {"separate": True},
-    "config": {"log.retention.bytes": 5_000_000_000, "log.cleaner.min.cleanable.ratio": 0.25, "min.insync.replicas": 1},
-    "tls": {"enabled": True, "issuerRef": {"name": "ca", "kind": "ClusterIssuer"}},
+    "controllers": {"separate": True, "tolerations": [{"key": "controllers"}]},
+    "config": {
+        "log.retention.bytes": 5_000_000_000,
+        "log.cleaner.min.cleanable.ratio": 0.25,
+        "min.insync.replicas": 1,
+        "balancer.mode": False,
+        "log.flush.interval.ms": "9223372036854775807",
+    },
+    "global": {"imageRegistry": "mirror.test", "imagePullSecrets": [{"name": "mirror"}]},
+    "image": {"repository": "registry.test:5000/team/milena", "digest": DIGEST},
+    "commonLabels": {"team": "data"},
+    "service": {"annotations": {"a": "client"}, "headlessAnnotations": {"a": "headless"}},
+    "networkPolicy": {"enabled": True, "clients": [{"podSelector": {}}]},
+    "hooks": {"resources": {"limits": {"cpu": "2"}}},
+    "extraContainers": [{"name": "sidecar", "image": "sidecar"}],
+    "extraInitContainers": [{"name": "first", "image": "first"}],
+    "tls": {"enabled": True, "issuerRef": {"name": "ca", "kind": "ClusterIssuer"}, "trustBundle": {"secretName": "cas"}},
     "auth": {"acls": True, "users": [{"name": "admin", "secretName": "admin", "superUser": True}]},
     "external": {"type": "NodePort", "domain": "kafka.test", "firstNodePort": 30100},
     "console": {"enabled": True},
@@ -29,6 +44,17 @@ RENDERED = [
     "log.retention.bytes=5000000000",
     "log.cleaner.min.cleanable.ratio=0.25",
     "min.insync.replicas=1",
+    "balancer.mode=off",
+    "log.flush.interval.ms=9223372036854775807",
+    f'image: "mirror.test/team/milena@{DIGEST}"',
+    '- name: "mirror"',
+    'annotations: {"a":"client"}',
+    'annotations: {"a":"headless"}',
+    'from: [{"podSelector":{}}]',
+    'resources: {"limits":{"cpu":"2"}}',
+    '- {"image":"sidecar","name":"sidecar"}',
+    '- {"image":"first","name":"first"}',
+    "ssl.truststore.certificates=${dir:/etc/milena/trust:ca.crt}",
     "super.users=User:CN=milena;User:admin",
     "remote.storage.url=s3://bucket/prefix",
     "remote.storage.option.endpoint=http://store.test:9000",
@@ -68,6 +94,16 @@ MISTAKES = {
     "tls.secretName=a": "tls.enabled",
     "tieredStorage.url=bucket": "url",
     "tieredStorage.backupIntervalMs=1": "tieredStorage.url",
+    r"config.balancer\.mode=true": "on-join",
+    "image.digest=latest": "digest",
+    "tls.trustBundle.secretName=a": "tls.enabled",
+    "serviceAccount.create=false": "serviceAccount.name",
+    "controllers.priorityClassName=a": "controllers.separate",
+    "storage.persistent=false,replicas=2": "three controllers",
+    "commonLabels.milena/cluster=a": "milena/cluster",
+    "topics[0].name=a,topics[1].name=a": "twice",
+    "topics[0].name=a,topics[0].replicationFactor=4": "number of brokers",
+    "acls[0].principal=User:a,acls[0].resourceType=topic,acls[0].name=a,acls[0].operations[0]=Read": "auth.acls",
     f"fullnameOverride={'a' * 42}": "41 characters",
 }
 
@@ -81,14 +117,17 @@ def check(helm: Path, home: Path) -> None:
     rendered = run(*template, "--values", everything)
     lines = {line.strip() for line in rendered.splitlines()}
     assert lines.issuperset(RENDERED), set(RENDERED) - lines
-    assert rendered.count("remote.storage.url=") == 2, "a controller without the URL refuses tiered topics"
+    assert run(*template, "--values", everything, "--no-hooks").count("remote.storage.url=") == 2, "a controller without the URL refuses tiered topics"
     assert "min.insync.replicas=2" not in lines
+    assert rendered.count('tolerations: [{"key":"controllers"}]') == 1
+    assert all(re.search('"team": ?"data"', resource) for resource in rendered.split("\n---\n"))
     assert run(*template, "--values", everything) == rendered, "GitOps needs the same output each time"
     for replicas, voters in [(1, "0"), (2, "0"), (4, "0,1,2"), (9, "0,1,2")]:
         assert f'milena/voters: "{voters}"' in run(*template, "--set", f"replicas={replicas}")
-    for mistake, word in MISTAKES.items():
-        done = subprocess.run([*template, "--set", mistake], capture_output=True, text=True, timeout=60, check=False)
+    inexact = ('--set-json=config={"log.retention.ms": 9223372036854775807}', "quotes")
+    for mistake, word in [inexact, *((f"--set={mistake}", word) for mistake, word in MISTAKES.items())]:
+        done = subprocess.run([*template, mistake], capture_output=True, text=True, timeout=60, check=False)
         assert done.returncode != 0 and word in done.stderr, f"{mistake}: {done.stderr}"
     (version,) = re.findall(r'^version = "(.*)"', (CHART.parents[1] / "Cargo.toml").read_text(), re.MULTILINE)
-    assert f'image: "milena:{version}"' in lines, "appVersion differs from the version in Cargo.toml"
+    assert f'image: "milena:{version}"' in run(*template), "appVersion differs from the version in Cargo.toml"
     print(f"  the chart passes lint, and rejects {len(MISTAKES)} mistakes", flush=True)

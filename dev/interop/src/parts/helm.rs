@@ -8,7 +8,13 @@ use super::{java, python};
 
 /// Helm is pinned, because 4.2.1 waits for its whole timeout whenever it deletes a hook.
 const PACKAGES: [&str; 3] = ["kubernetes-helm=4.2.0", "kubernetes-server=1.34", "etcd"];
-const PROGRAMS: [&str; 3] = ["helm", "kube-apiserver", "etcd"];
+const PROGRAMS: [&str; 5] = [
+    "helm",
+    "etcd",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+];
 
 pub fn run() -> Result<(), String> {
     scenarios(&["values", "single"])
@@ -16,7 +22,19 @@ pub fn run() -> Result<(), String> {
 
 pub fn run_all() -> Result<(), String> {
     scenarios(&[
-        "combined", "scaling", "lost", "separate", "growing", "restored",
+        "combined",
+        "scaling",
+        "lost",
+        "separate",
+        "growing",
+        "restored",
+        "rotation",
+        "declared",
+        "ephemeral",
+        "guarded",
+        "orphaned",
+        "returning",
+        "previous",
     ])
 }
 
@@ -29,7 +47,7 @@ fn scenarios(names: &[&str]) -> Result<(), String> {
     python::run(command.arg(milena()?).arg(programs()?).args(names))
 }
 
-/// Returns the directory of Helm and the API server, which are installed from conda-forge once.
+/// Returns the directory of Helm and the Kubernetes servers, which are installed from conda-forge once.
 fn programs() -> Result<PathBuf, String> {
     let _lock = java::lock("kubernetes")?;
     let prefix = java::target_dir().join("kubernetes");

@@ -150,7 +150,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "helm",
-        "the Helm chart: lint, rejected values, and one node that is installed through a real API server",
+        "the Helm chart: lint, rejected values, and one node under a real Kubernetes control plane",
         helm::run,
     ),
     (
@@ -315,7 +315,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
     ),
     (
         "kubernetes",
-        "the Helm chart's pods under load: upgrades, lost volumes, new addresses, scaling, TLS and users",
+        "the Helm chart's pods under load: upgrades, rollbacks, lost volumes, scaling, CA rotation and declared ACLs",
         helm::run_all,
     ),
     (

@@ -1,0 +1,141 @@
+"""Upgrades and rollbacks that meet a stopped pod, a missing StatefulSet, or a release of an earlier chart."""
+
+import re
+from concurrent.futures import ThreadPoolExecutor
+
+from control_plane import run, until
+from release import CHART, QUICK, TOPIC, Release
+
+# The last commit of the chart that left restarts to Kubernetes.
+PREVIOUS_CHART = "56999fff"
+
+
+def strategy(release: Release) -> str:
+    return str(release.namespace.send("GET", "statefulsets/milena")["spec"]["updateStrategy"]["type"])
+
+
+def take_down(release: Release, pod: str) -> None:
+    release.kubelet.held.add(pod)
+    release.kubelet.delete(pod)
+
+
+def wait_for_hook(release: Release, line: str, earlier_hooks: int) -> None:
+    until(f"a hook logs {line!r}", lambda: len(release.kubelet.hooks) > earlier_hooks and line in release.hook_log())
+
+
+def guarded(release: Release) -> None:
+    kubelet = release.kubelet
+    release.apply("install", config=QUICK)
+    release.start_load(partitions=6)
+    release.refuses("num.partitions=many", config=QUICK | {"num.partitions": "many"})
+
+    take_down(release, "milena-0")
+    others = list(kubelet.pods.values())
+    release.fails("post-upgrade", "upgrade", "--timeout=40s", config=QUICK | {"num.partitions": 2})
+    wait_for_hook(release, "milena-0 is not ready", 0)
+    release.passed("an upgrade waits for pod 0")
+    assert not any(pod.is_stopping for pod in others)
+
+    # The hook outlasts Helm's timeout. Pod 0 fails again when pod 2 has been stopped.
+    kubelet.held = {"milena-2"}
+    until("pod 2 has stopped", lambda: "milena-2" not in kubelet.pods)
+    take_down(release, "milena-0")
+    kubelet.held = {"milena-0"}
+    until("pod 2 is ready", lambda: "milena-2" in kubelet.pods and kubelet.pods["milena-2"].is_ready)
+    others, hooks = list(kubelet.pods.values()), len(kubelet.hooks)
+    release.passed("the upgrade waits again in the middle")
+    with ThreadPoolExecutor() as pool:
+        rollback = pool.submit(release.helm, "rollback", "milena", "1", "--timeout=15m")
+        wait_for_hook(release, "milena-0 is not ready", hooks)
+        release.passed("so does its rollback")
+        assert not any(pod.is_stopping for pod in others)
+        updated = kubelet.pods["milena-2"]
+        release.namespace.send("PATCH", "statefulsets/milena", {"metadata": {"annotations": {"milena/force-restart": "true"}}})
+        rollback.result()
+    assert updated.is_stopping and "forced" in release.warnings("UnsafeRestart")[0]
+    assert "milena/force-restart" not in release.namespace.send("GET", "statefulsets/milena")["metadata"]["annotations"]
+    kubelet.held = set()
+    kubelet.settle()
+    release.passed("the forced rollback")
+
+    others, hooks = [kubelet.pods["milena-0"], kubelet.pods["milena-1"]], len(kubelet.hooks)
+    release.fails("post-upgrade", "upgrade", "--timeout=40s", config=QUICK | {"num.partitions": "${env:MISSING}"})
+    until("pod 2 fails", lambda: kubelet.errors)
+    assert "milena-2" in kubelet.errors.pop()
+    release.apply()
+    assert not any(pod.is_stopping for pod in others) and strategy(release) == "RollingUpdate"
+    release.passed("an upgrade repairs the one pod that a faulty upgrade has reached")
+
+
+def orphaned(release: Release) -> None:
+    """Resizes the volumes as docs/kubernetes.md describes, and removes a broker in the same upgrade."""
+    namespace = release.namespace
+    release.apply("install", replicas=4, config=QUICK)
+    release.start_load(8, "--replication-factor", "1")
+    release.passed("install")
+    release.uninstall()
+    release.fails("broker 3 was not drained", "install", replicas=3)
+    release.apply("install")
+
+    pods = [release.kubelet.pods[f"milena-{ordinal}"] for ordinal in range(3)]
+    namespace.send("DELETE", "statefulsets/milena", {"propagationPolicy": "Orphan"})
+    until("the StatefulSet is deleted", lambda: not namespace.find("statefulsets/milena"))
+    release.refuses("cannot change", clusterDomain="other.test")
+    release.apply(replicas=3, storage={"size": "40Gi"})
+    assert release.hosts() == release.brokers().keys() == {0, 1, 2} and not any(pod.is_stopping for pod in pods)
+    release.passed("a scale-down without a StatefulSet")
+
+    release.apply(config=QUICK | {"num.partitions": 2})
+    assert len(release.warnings("UnsafeRestart")) == 3
+    release.passed("an upgrade with topics that have one replica")
+    release.uninstall()
+    release.apply("install")
+    release.passed("install beside the volume of a drained broker")
+
+
+def returning(release: Release) -> None:
+    kubelet = release.kubelet
+    release.apply("install", replicas=5, config=QUICK | {"balancer.mode": False}, scaleDown={"throttleBytesPerSecond": 1000})
+    release.tool("kafka-topics", "--create", "--topic", "slow", "--replica-assignment", "3")
+    release.tool("kafka-producer-perf-test", "--topic", "slow", "--num-records", "500", "--record-size", "10000", "--throughput", "-1")
+    take_down(release, "milena-4")
+    with ThreadPoolExecutor() as pool:
+        upgrade = pool.submit(release.apply, replicas=3)
+        wait_for_hook(release, "Broker 3 is cordoned", 0)
+        kubelet.held = set()
+        until("broker 4 has returned", lambda: "milena-4" in kubelet.pods and kubelet.pods["milena-4"].is_ready)
+        release.tool("kafka-topics", "--create", "--topic", TOPIC, "--replica-assignment", "4")
+        release.produce()
+        until("broker 4 has records", release.acknowledged)
+        assert "Broker 3 is safe to stop" not in release.hook_log(), "broker 4 returned too late"
+        release.tool("kafka-topics", "--delete", "--topic", "slow")
+        upgrade.result()
+    assert release.hosts() <= release.brokers().keys() == {0, 1, 2}
+    release.passed("a leaving broker returned and received a topic")
+
+
+def previous(release: Release) -> None:
+    home, namespace = release.machine.home, release.namespace
+    run("git", "-C", CHART.parents[1], "archive", "--output", home / "previous.tar", PREVIOUS_CHART, "helm")
+    run("tar", "-xf", home / "previous.tar", "-C", home)
+    release.chart = home / "helm/milena"
+    release.apply("install", config=QUICK)
+    release.apply(config=QUICK | {"num.partitions": 2})
+    # The binary of that release stored none of these keys.
+    namespace.send("PATCH", "configmaps/milena-cluster", {"data": dict.fromkeys(["voters", "layout", "minInsyncReplicas"])})
+    quorum = release.quorum()
+    release.start_load(partitions=6)
+    release.passed("install with the previous chart")
+
+    release.helm("upgrade", "milena", CHART, "--reuse-values", r"--set=config.min\.insync\.replicas=1", "--wait", "--timeout=15m")
+    assert release.kubelet.is_settled() and re.findall(r"Restarting milena-(\d)", release.hook_log()) == ["2", "1", "0"]
+    assert (release.quorum(), release.min_isr(), strategy(release)) == (quorum, 1, "RollingUpdate")
+    release.passed("upgrade in place, with --reuse-values")
+
+    release.helm("rollback", "milena", "--timeout=15m")
+    release.kubelet.settle()
+    assert release.quorum() == quorum
+    release.passed("rollback to the previous chart")
+
+
+SCENARIOS = [guarded, orphaned, returning, previous]
