@@ -23,6 +23,19 @@ def wait_for_hook(release: Release, line: str, earlier_hooks: int) -> None:
     until(f"a hook logs {line!r}", lambda: len(release.kubelet.hooks) > earlier_hooks and line in release.hook_log())
 
 
+def time_out(release: Release, **changes: object) -> None:
+    """Upgrades until Helm's timeout expires in the second hook. On a slow machine, it can expire in the first one."""
+    for seconds in [20, 60, 180]:
+        try:
+            release.apply("upgrade", f"--timeout={seconds}s", **changes)
+        except RuntimeError as error:
+            if "post-upgrade" in str(error):
+                return
+        else:
+            break
+    raise AssertionError(f"the second hook did not wait with {changes}")
+
+
 def guarded(release: Release) -> None:
     kubelet = release.kubelet
     release.apply("install", config=QUICK)
@@ -31,7 +44,7 @@ def guarded(release: Release) -> None:
 
     take_down(release, "milena-0")
     others = list(kubelet.pods.values())
-    release.fails("post-upgrade", "upgrade", "--timeout=40s", config=QUICK | {"num.partitions": 2})
+    time_out(release, config=QUICK | {"num.partitions": 2})
     wait_for_hook(release, "milena-0 is not ready", 0)
     release.passed("an upgrade waits for pod 0")
     assert not any(pod.is_stopping for pod in others)
@@ -58,8 +71,8 @@ def guarded(release: Release) -> None:
     kubelet.settle()
     release.passed("the forced rollback")
 
-    others, hooks = [kubelet.pods["milena-0"], kubelet.pods["milena-1"]], len(kubelet.hooks)
-    release.fails("post-upgrade", "upgrade", "--timeout=40s", config=QUICK | {"num.partitions": "${env:MISSING}"})
+    others = [kubelet.pods["milena-0"], kubelet.pods["milena-1"]]
+    time_out(release, config=QUICK | {"num.partitions": "${env:MISSING}"})
     until("pod 2 fails", lambda: kubelet.errors)
     assert "milena-2" in kubelet.errors.pop()
     release.apply()
@@ -97,20 +110,23 @@ def returning(release: Release) -> None:
     kubelet = release.kubelet
     release.apply("install", replicas=5, config=QUICK | {"balancer.mode": False}, scaleDown={"throttleBytesPerSecond": 1000})
     release.tool("kafka-topics", "--create", "--topic", "slow", "--replica-assignment", "3")
-    release.tool("kafka-producer-perf-test", "--topic", "slow", "--num-records", "500", "--record-size", "10000", "--throughput", "-1")
+    release.tool("kafka-producer-perf-test", "--topic", "slow", "--num-records", "4000", "--record-size", "10000", "--throughput", "-1")
     take_down(release, "milena-4")
     with ThreadPoolExecutor() as pool:
         upgrade = pool.submit(release.apply, replicas=3)
-        wait_for_hook(release, "Broker 3 is cordoned", 0)
+        wait_for_hook(release, "Broker 3 is", 0)
         kubelet.held = set()
         until("broker 4 has returned", lambda: "milena-4" in kubelet.pods and kubelet.pods["milena-4"].is_ready)
         release.tool("kafka-topics", "--create", "--topic", TOPIC, "--replica-assignment", "4")
         release.produce()
         until("broker 4 has records", release.acknowledged)
+        # The move could not catch up with the producer at this throttle.
+        release.stop_load()
         assert "Broker 3 is safe to stop" not in release.hook_log(), "broker 4 returned too late"
         release.tool("kafka-topics", "--delete", "--topic", "slow")
         upgrade.result()
     assert release.hosts() <= release.brokers().keys() == {0, 1, 2}
+    release.produce()
     release.passed("a leaving broker returned and received a topic")
 
 

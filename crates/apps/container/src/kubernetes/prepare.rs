@@ -113,7 +113,7 @@ fn leaving_without_set(
     }
 }
 
-/// A StatefulSet that does not exist cannot be held. If the pod template changes, Kubernetes stops its last pod at once.
+/// A missing StatefulSet cannot be held. If the pod template changes, Kubernetes stops its last pod at once.
 fn check_orphans(
     workloads: &Workloads,
     sets: &[StatefulSet],
