@@ -209,9 +209,7 @@ fn announce_start(config: &NodeConfig, ready: &Ready, announce: fn(&str)) {
 }
 
 fn start_balancer(config: &NodeConfig, ready: &Ready) -> Option<Balancer> {
-    let started = config
-        .is_controller()
-        .then(|| Balancer::start(ready.view.clone()))?;
+    let started = config.is_controller().then(|| Balancer::start(ready))?;
     started
         .inspect_err(|error| warn!("cannot start the automatic balancer: {error}"))
         .ok()

@@ -7,6 +7,7 @@ mod clocks;
 mod disks;
 mod files;
 mod groups;
+pub mod overridden;
 pub mod ports;
 pub mod properties;
 pub mod remote_storage;
@@ -32,7 +33,7 @@ pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Repo
     timestamps::check(cluster, report);
     files::check(cluster, report);
     groups::check(cluster, report);
-    properties::overridden(cluster, command, report);
+    overridden::check(cluster, command, report);
     properties::stored_without_effect(cluster, command, report);
     services::check(cluster, report);
     missing_metrics(cluster, report);
