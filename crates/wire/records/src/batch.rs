@@ -6,7 +6,9 @@ use bytes::Bytes;
 use milena_base::ErrorCode;
 
 use crate::header::MAGIC_AT;
-use crate::{BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, Limits, OldMessages, Records, old};
+use crate::{
+    BatchHeader, HEADER_BYTES, LOG_OVERHEAD_BYTES, Limits, OldMessages, Records, Scan, old,
+};
 
 /// The smallest length of a batch in any format (Kafka's `RECORD_OVERHEAD_V0`).
 pub(crate) const LENGTH_MIN: i32 = 14;
@@ -147,7 +149,12 @@ impl Batch {
         }
     }
 
-    /// The records. They are decompressed one after another.
+    /// The records in pieces, in a fixed amount of memory.
+    pub fn scan(&self, limits: Limits) -> Scan<'_> {
+        Scan::new(self.header, &self.bytes, limits)
+    }
+
+    /// The records. They are decompressed one after another, and each may take as much memory as `limits` allows.
     pub fn records(&self, limits: Limits) -> Records<'_> {
         Records::new(self.header, &self.bytes, limits)
     }

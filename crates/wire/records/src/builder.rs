@@ -168,25 +168,53 @@ impl BatchBuilder {
 
     /// Appends a record at `delta` after the base offset. It has to be after the last record.
     pub fn append_at(&mut self, delta: i64, record: NewRecord) -> Result<(), BuildError> {
+        let bytes = fields_bytes(&record);
+        self.append_with(delta, record.timestamp, bytes, |out| {
+            out.reserve(bytes);
+            write_bytes(out, record.key);
+            write_bytes(out, record.value);
+            write_i32(out, record.headers.len() as i32);
+            for (key, value) in record.headers {
+                write_bytes(out, Some(key));
+                write_bytes(out, *value);
+            }
+        })
+    }
+
+    /// Appends a record whose key, value and headers take `fields_bytes` bytes. `write_fields` encodes them, or leaves
+    /// them to [`BatchBuilder::continue_record`].
+    pub(crate) fn append_with(
+        &mut self,
+        delta: i64,
+        timestamp: Timestamp,
+        fields_bytes: usize,
+        write_fields: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), BuildError> {
         let delta32 = i32::try_from(delta)
             .ok()
             .filter(|_| delta >= self.next_delta && self.header.count() < i32::MAX)
             .ok_or(BuildError::OffsetDelta(delta))?;
-        if record.timestamp.0 < -1 {
-            return Err(BuildError::NegativeTimestamp(record.timestamp.0));
+        if timestamp.0 < -1 {
+            return Err(BuildError::NegativeTimestamp(timestamp.0));
         }
         if self.is_empty() && self.delete_horizon.is_none() {
-            self.header.set_base_timestamp_raw(record.timestamp.0);
+            self.header.set_base_timestamp_raw(timestamp.0);
         }
-        let base = self.header.base_timestamp_raw();
-        let timestamp_delta = record.timestamp.0.wrapping_sub(base);
-        self.encode(delta32, timestamp_delta, &record)?;
+        let timestamp_delta = timestamp.0.wrapping_sub(self.header.base_timestamp_raw());
+        self.encode(delta32, timestamp_delta, fields_bytes, write_fields)?;
         self.header.set_last_offset_delta(delta32);
         self.header.set_count(self.header.count() + 1);
-        let max = self.header.max_timestamp_raw().max(record.timestamp.0);
+        let max = self.header.max_timestamp_raw().max(timestamp.0);
         self.header.set_max_timestamp_raw(max);
         self.next_delta = delta + 1;
         Ok(())
+    }
+
+    /// Appends encoded fields of the last record.
+    pub(crate) fn continue_record(&mut self, bytes: &[u8]) {
+        self.encoder
+            .write_all(bytes)
+            .expect("compressing in memory does not fail");
     }
 
     /// Appends a record that was read from another batch, at `delta` after the base offset.
@@ -209,25 +237,18 @@ impl BatchBuilder {
         &mut self,
         offset_delta: i32,
         timestamp_delta: i64,
-        record: &NewRecord,
+        fields_bytes: usize,
+        write_fields: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), BuildError> {
-        let body =
-            1 + size_i64(timestamp_delta) + size_i64(offset_delta.into()) + fields_bytes(record);
+        let body = 1 + size_i64(timestamp_delta) + size_i64(offset_delta.into()) + fields_bytes;
         let body = i32::try_from(body).map_err(|_| BuildError::TooLarge)?;
         let out = &mut self.scratch;
         out.clear();
-        out.reserve(body as usize + 5);
         write_i32(out, body);
         out.push(0);
         write_i64(out, timestamp_delta);
         write_i32(out, offset_delta);
-        write_bytes(out, record.key);
-        write_bytes(out, record.value);
-        write_i32(out, record.headers.len() as i32);
-        for (key, value) in record.headers {
-            write_bytes(out, Some(key));
-            write_bytes(out, *value);
-        }
+        write_fields(out);
         self.encoder
             .write_all(out)
             .expect("compressing in memory does not fail");

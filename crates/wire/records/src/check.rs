@@ -3,10 +3,14 @@
 //! lock is taken.
 //!
 //! Everything that Kafka accepts is accepted. An incomplete batch after the first one is ignored, and a wrong largest
-//! timestamp is corrected. There are three exceptions, where Kafka stores batches that no consumer can read:
+//! timestamp is corrected. There are four exceptions, where Kafka stores batches that consumers cannot read:
 //! - A compressed record has to have the length that it states.
 //! - Offsets in a batch have to increase by 1, unless the batch is compressed again.
 //! - A batch may not be larger than [`Limits::batch_bytes_max`] after decompression.
+//! - The checksum and the size that an LZ4 frame announces for its content have to be correct.
+//!
+//! Java's consumer reads some framings on which librdkafka fails: several gzip members or snappy streams, and bytes
+//! after the end of an LZ4 frame or a snappy stream. Such a batch is accepted and compressed again.
 //!
 //! If Kafka's own check fails on a damaged batch, Kafka answers UNKNOWN_SERVER_ERROR. This check answers
 //! INVALID_RECORD.
@@ -16,6 +20,7 @@ use std::fmt;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Timestamp};
 
+use crate::codec::Framing;
 use crate::record::record_timestamp;
 use crate::walk::{RecordHead, RecordSource, SliceSource, StreamSource};
 use crate::{
@@ -144,6 +149,10 @@ pub fn check(
             "the offsets in the batch are not consecutive",
         ));
     }
+    if summary.has_irregular_framing {
+        let target = options.compression.unwrap_or(compression.into());
+        return rewrite::rewrite(&batch, target, options);
+    }
     let mut header = *batch.header();
     if options.timestamp_type == TimestampType::CreateTime {
         header.set_max_timestamp(
@@ -236,6 +245,7 @@ struct RecordSummary {
     max_timestamp: Timestamp,
     /// Whether the offsets increase by 1, beginning at 0.
     contiguous: bool,
+    has_irregular_framing: bool,
 }
 
 fn walk(
@@ -249,10 +259,16 @@ fn walk(
     if compression == Compression::None {
         return rules.walk(&mut SliceSource::new(records), u32::MAX);
     }
-    let decoder = Decoder::new(compression, records).map_err(RecordError::from)?;
+    let decoder = Decoder::verifying(compression, records).map_err(RecordError::from)?;
     let limits = options.limits;
     let mut source = StreamSource::new(decoder, limits.batch_bytes_max);
-    rules.walk(&mut source, limits.record_bytes_max)
+    let mut summary = rules.walk(&mut source, limits.record_bytes_max)?;
+    match source.framing() {
+        Framing::Regular => {}
+        Framing::Irregular => summary.has_irregular_framing = true,
+        Framing::Invalid(reason) => return Err(RecordError::Undecodable(reason.into()).into()),
+    }
+    Ok(summary)
 }
 
 /// The rules for single records, and the errors so far.
@@ -286,6 +302,7 @@ impl<'a> RecordRules<'a> {
         let mut summary = RecordSummary {
             max_timestamp: Timestamp::NONE,
             contiguous: true,
+            has_irregular_framing: false,
         };
         for index in 0..self.header.count() {
             let record = source.record(record_max)?;

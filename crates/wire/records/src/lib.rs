@@ -9,6 +9,9 @@
 //! Start at [`BatchHeader`] (the 61 bytes), [`batches`] (a buffer with batches) and [`check`] (a produce request). Only
 //! this crate can create a [`ValidBatch`], which a log can append.
 //!
+//! [`Batch::scan`] reads records in a fixed amount of memory, whatever they decompress to. [`Batch::records`] holds each
+//! record in memory.
+//!
 //! Producers cannot send message formats 0 and 1 any more, as in Kafka 4.
 #![forbid(unsafe_code)]
 
@@ -17,12 +20,14 @@ mod builder;
 mod check;
 mod codec;
 mod control;
+mod copy;
 mod crc;
 mod header;
 mod old;
 mod record;
 mod retain;
 mod rewrite;
+mod scan;
 mod valid;
 mod varint;
 mod walk;
@@ -40,6 +45,7 @@ pub use header::{
 pub use old::{OldMessage, OldMessages, encode_messages};
 pub use record::{Header, Limits, Record, RecordError, Records};
 pub use retain::{emptied, retain_records};
+pub use scan::{Field, Outline, Piece, Scan};
 pub use valid::{ValidBatch, check_replicated};
 pub use walk::RecordHead;
 

@@ -236,9 +236,7 @@ fn parse_body(header: &BatchHeader, body: &Bytes, size: u32) -> Result<Record, R
     let attributes = source.byte()? as i8;
     let timestamp_delta = source.varlong()?;
     let offset_delta = source.varint()?;
-    let key = take_bytes(body, &mut source)?;
-    let value = take_bytes(body, &mut source)?;
-    let headers = take_headers(body, &mut source)?;
+    let (key, value, headers) = take_fields(body, &mut source)?;
     if !source.at_end()? {
         return Err(RecordError::Malformed(
             "a length that does not match its fields",
@@ -247,10 +245,7 @@ fn parse_body(header: &BatchHeader, body: &Bytes, size: u32) -> Result<Record, R
     Ok(Record {
         offset: Offset(header.base_offset_raw().wrapping_add(offset_delta.into())),
         timestamp: record_timestamp(header, timestamp_delta),
-        sequence: match header.base_sequence() {
-            base if base >= 0 => increment_sequence(base, offset_delta),
-            _ => crate::NO_SEQUENCE,
-        },
+        sequence: record_sequence(header, offset_delta),
         attributes,
         key,
         value,
@@ -265,6 +260,22 @@ pub(crate) fn record_timestamp(header: &BatchHeader, delta: i64) -> Timestamp {
         TimestampType::LogAppendTime => header.max_timestamp(),
         _ => Timestamp(header.base_timestamp_raw().wrapping_add(delta)),
     }
+}
+
+pub(crate) fn record_sequence(header: &BatchHeader, offset_delta: i32) -> i32 {
+    match header.base_sequence() {
+        base if base >= 0 => increment_sequence(base, offset_delta),
+        _ => crate::NO_SEQUENCE,
+    }
+}
+
+/// The key, the value and the headers of a record.
+type Fields = (Option<Bytes>, Option<Bytes>, Vec<Header>);
+
+pub(crate) fn take_fields(body: &Bytes, source: &mut SliceSource) -> Result<Fields, RecordError> {
+    let key = take_bytes(body, source)?;
+    let value = take_bytes(body, source)?;
+    Ok((key, value, take_headers(body, source)?))
 }
 
 fn take_bytes(body: &Bytes, source: &mut SliceSource) -> Result<Option<Bytes>, RecordError> {

@@ -4,14 +4,20 @@
 use bytes::Bytes;
 use milena_base::{Epoch, Timestamp};
 
+use crate::copy::{Copier, CopyError};
 use crate::{
     Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Codec, HEADER_BYTES, Limits,
     RecordError, TimestampType,
 };
 
+/// The new batch may be this many times as large as the old one, plus [`GROWTH_BYTES_MAX`]. It grows if the producer
+/// compressed with a larger window than the default.
+const GROWTH_FACTOR_MAX: usize = 4;
+const GROWTH_BYTES_MAX: usize = 64 << 20;
+
 /// The batch with only those records for which `keep` is true. It has an entry for each record. The codec stays the
 /// same, and the attributes of records are removed. With `delete_horizon`, the base timestamp becomes this time
-/// (KIP-534). Only one record at a time is in memory, besides the new batch.
+/// (KIP-534). Only the new batch is held in memory.
 ///
 /// Messages of formats 0 and 1 become a batch of format 2, which begins with the first record that stays.
 ///
@@ -41,14 +47,22 @@ pub fn retain_records(
         builder = builder.delete_horizon(horizon);
     }
     let mut base = (!header.is_old()).then_some(header.base_offset());
-    for (record, keep) in batch.records(limits).zip(keep) {
-        let record = record?;
+    let bytes_max = batch.bytes().len() * GROWTH_FACTOR_MAX + GROWTH_BYTES_MAX;
+    let mut copier = Copier::new(
+        batch,
+        limits,
+        bytes_max.min(i32::MAX as usize - GROWTH_BYTES_MAX),
+    );
+    for keep in keep {
+        let Some(record) = copier.advance()? else {
+            break;
+        };
         if *keep {
             if base.is_none() {
                 builder = builder.base_offset(record.offset);
             }
             let delta = record.offset - *base.get_or_insert(record.offset);
-            builder.append_record(delta, &record).map_err(unbuildable)?;
+            copier.copy(&mut builder, delta).map_err(not_copied)?;
         }
     }
     let span = header.last_offset() - base.unwrap_or(header.last_offset());
@@ -63,6 +77,16 @@ fn kept_epoch(header: &BatchHeader) -> Epoch {
         Epoch::ZERO
     } else {
         header.leader_epoch()
+    }
+}
+
+fn not_copied(error: CopyError) -> BatchError {
+    match error {
+        CopyError::Read(error) => error.into(),
+        CopyError::Build(error) => unbuildable(error),
+        CopyError::TooLarge(_) => {
+            RecordError::Malformed("contents that are too large when compressed again").into()
+        }
     }
 }
 

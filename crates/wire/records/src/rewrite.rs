@@ -1,11 +1,12 @@
-//! Compresses a checked batch again, for `compression.type`.
+//! Compresses a checked batch again, for `compression.type` or because some consumers cannot read its framing.
 
 use milena_base::ErrorCode;
 
+use crate::copy::{Copier, CopyError};
 use crate::{Batch, BatchBuilder, BuildError, CheckOptions, Codec, Rejected, ValidBatch};
 
-/// The same records with the codec `target`. The attributes of records are removed, as in Kafka. Only one record at a
-/// time is in memory, besides the new batch.
+/// The same records with the codec `target`. The attributes of records are removed, as in Kafka. The new batch is
+/// abandoned as soon as it exceeds `max.message.bytes`.
 pub(crate) fn rewrite(
     batch: &Batch,
     target: Codec,
@@ -30,11 +31,15 @@ pub(crate) fn rewrite(
         .producer(id, epoch, sequence)
         .transactional(header.is_transactional());
     let max = options.message_bytes_max;
-    for (index, record) in (0i64..).zip(batch.records(options.limits)) {
-        builder.append_record(index, &record?)?;
-        if builder.written_bytes() > max {
-            return Err(Rejected::too_large(builder.written_bytes(), max));
-        }
+    let mut copier = Copier::new(batch, options.limits, max);
+    while copier.advance()?.is_some() {
+        let delta = builder.count() as i64;
+        let copied = copier.copy(&mut builder, delta);
+        copied.map_err(|error| match error {
+            CopyError::Read(error) => error.into(),
+            CopyError::Build(error) => error.into(),
+            CopyError::TooLarge(bytes) => Rejected::too_large(bytes, max),
+        })?;
     }
     let rewritten = builder.build();
     if rewritten.len() > max {

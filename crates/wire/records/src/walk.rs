@@ -3,6 +3,7 @@
 
 use std::io::BufRead;
 
+use crate::codec::Framing;
 use crate::varint::{unzigzag32, unzigzag64};
 use crate::{Decoder, RecordError};
 
@@ -208,7 +209,7 @@ impl<'a> StreamSource<'a> {
     }
 
     /// Passes the next `count` bytes to `sink`, in one or more pieces.
-    fn read_pieces(
+    pub(crate) fn read_pieces(
         &mut self,
         count: usize,
         mut sink: impl FnMut(&[u8]),
@@ -225,6 +226,19 @@ impl<'a> StreamSource<'a> {
             missing -= step;
         }
         Ok(())
+    }
+
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
+        let mut bytes = [0; N];
+        for byte in &mut bytes {
+            *byte = self.byte()?;
+        }
+        Ok(bytes)
+    }
+
+    /// See [`Decoder::framing`].
+    pub(crate) fn framing(&self) -> Framing {
+        self.decoder.framing()
     }
 
     /// Appends the next `count` bytes to `out`. The memory grows with the bytes that exist, not with `count`.

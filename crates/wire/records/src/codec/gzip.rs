@@ -5,10 +5,14 @@ use std::io::{self, Read};
 
 use flate2::bufread::GzDecoder;
 
+use super::Framing;
+
 pub(super) struct Gunzip<'a> {
     member: Option<GzDecoder<&'a [u8]>>,
     /// Whether a complete member was read. Only then the rest can be ignored.
     any_whole: bool,
+    /// Whether a member after the first one had data.
+    is_concatenated: bool,
 }
 
 impl<'a> Gunzip<'a> {
@@ -16,6 +20,15 @@ impl<'a> Gunzip<'a> {
         Gunzip {
             member: Some(GzDecoder::new(compressed)),
             any_whole: false,
+            is_concatenated: false,
+        }
+    }
+
+    pub(super) fn framing(&self) -> Framing {
+        if self.is_concatenated {
+            Framing::Irregular
+        } else {
+            Framing::Regular
         }
     }
 }
@@ -34,6 +47,7 @@ impl Read for Gunzip<'_> {
                 }
                 Ok(count) => {
                     self.member = Some(member);
+                    self.is_concatenated = self.any_whole;
                     return Ok(count);
                 }
                 Err(_) if self.any_whole && member.header().is_none() => {}

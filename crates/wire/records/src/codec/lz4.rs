@@ -1,13 +1,13 @@
 //! LZ4 frames as Kafka reads and writes them. Blocks are independent and have at most 4 MiB. Checksums of blocks are
-//! verified, a checksum of the content is ignored. Nothing is read after the end mark.
+//! verified. The checksum and the size of the content are verified only in new batches.
 
 use std::io;
 
 use lz4::block::CompressionMode;
-use xxhash_rust::xxh32::xxh32;
+use xxhash_rust::xxh32::{Xxh32, xxh32};
 
 use super::buffer::Buffer;
-use super::corrupt;
+use super::{Framing, corrupt};
 
 const MAGIC: u32 = 0x184D_2204;
 const UNCOMPRESSED_BLOCK: u32 = 0x8000_0000;
@@ -25,7 +25,14 @@ pub(super) struct Unlz4<'a> {
     rest: &'a [u8],
     block_bytes_max: usize,
     block_checksums: bool,
-    finished: bool,
+    has_content_checksum: bool,
+    /// The size of the content according to the header; 0 if it is unknown.
+    announced_bytes: u64,
+    content_bytes: u64,
+    /// The checksum of the content so far, if it is verified.
+    checksum: Option<Xxh32>,
+    /// The word that ended the frame. It is 0 for a regular end mark.
+    end_mark: Option<u32>,
 }
 
 impl<'a> Unlz4<'a> {
@@ -48,10 +55,44 @@ impl<'a> Unlz4<'a> {
             rest: compressed,
             block_bytes_max: 0,
             block_checksums: false,
-            finished: false,
+            has_content_checksum: false,
+            announced_bytes: 0,
+            content_bytes: 0,
+            checksum: None,
+            end_mark: None,
         };
         let is_intact = reader.read_head()?;
         Ok((reader, is_intact))
+    }
+
+    pub(super) fn verify_content(&mut self) {
+        self.checksum = self.has_content_checksum.then(|| Xxh32::new(0));
+    }
+
+    pub(super) fn framing(&self) -> Framing {
+        let mut rest = self.rest;
+        if self
+            .end_mark
+            .is_none_or(|word| word & !UNCOMPRESSED_BLOCK != 0)
+        {
+            return Framing::Invalid("the LZ4 frame has an empty block");
+        }
+        if let Some(checksum) = &self.checksum {
+            let Some((stored, after)) = rest.split_first_chunk() else {
+                return Framing::Invalid("the LZ4 frame ends before its content checksum");
+            };
+            if u32::from_le_bytes(*stored) != checksum.digest() {
+                return Framing::Invalid("invalid LZ4 content checksum");
+            }
+            rest = after;
+        }
+        if ![0, self.content_bytes].contains(&self.announced_bytes) {
+            Framing::Invalid("invalid LZ4 content size")
+        } else if rest.is_empty() && self.end_mark == Some(0) {
+            Framing::Regular
+        } else {
+            Framing::Irregular
+        }
     }
 
     fn take(&mut self, count: usize) -> io::Result<&'a [u8]> {
@@ -86,9 +127,11 @@ impl<'a> Unlz4<'a> {
         }
         self.block_bytes_max = 1 << (2 * (block >> 4) + 8);
         self.block_checksums = flags & 0x10 != 0;
+        self.has_content_checksum = flags & 0x04 != 0;
         let sized = flags & 0x08 != 0;
         if sized {
-            self.take(8)?;
+            let bytes = self.take(8)?.first_chunk().expect("eight bytes");
+            self.announced_bytes = u64::from_le_bytes(*bytes);
         }
         let descriptor = &descriptor[..if sized { 10 } else { 2 }];
         Ok(self.take(1)?[0] == (xxh32(descriptor, 0) >> 8) as u8)
@@ -96,13 +139,13 @@ impl<'a> Unlz4<'a> {
 
     /// Decompresses one block and returns its size. Size 0 ends the stream, also for an empty block, as in Kafka.
     pub(super) fn next_block(&mut self, buffer: &mut Buffer) -> io::Result<usize> {
-        if self.finished {
+        if self.end_mark.is_some() {
             return Ok(0);
         }
         let word = self.take_u32()?;
         let length = (word & !UNCOMPRESSED_BLOCK) as usize;
         if length == 0 {
-            self.finished = true;
+            self.end_mark = Some(word);
             return Ok(0);
         }
         if length > self.block_bytes_max {
@@ -118,6 +161,13 @@ impl<'a> Unlz4<'a> {
         };
         if self.block_checksums && self.take_u32()? != xxh32(block, 0) {
             return Err(corrupt("invalid LZ4 block checksum"));
+        }
+        if size == 0 {
+            self.end_mark = Some(word);
+        }
+        self.content_bytes += size as u64;
+        if let Some(checksum) = &mut self.checksum {
+            checksum.update(buffer.get(0..size));
         }
         Ok(size)
     }

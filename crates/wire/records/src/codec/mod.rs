@@ -103,6 +103,16 @@ impl From<Compression> for Codec {
     }
 }
 
+/// How consumers cope with the framing of a stream that [`Decoder`] has read to its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Framing {
+    Regular,
+    /// The data is intact, but some clients fail on it. For example, librdkafka reads only one gzip member.
+    Irregular,
+    /// A checksum or a size that the stream announces is missing or wrong, as described by the text.
+    Invalid(&'static str),
+}
+
 /// Decompresses a stream. It needs at most the window or block of the codec (zstd 128 MiB, LZ4 4 MiB, gzip 32 KiB,
 /// snappy 22 times the compressed block). No memory is reserved just because the stream states a size.
 pub struct Decoder<'a> {
@@ -131,6 +141,29 @@ impl<'a> Decoder<'a> {
             Compression::Lz4 => DecoderKind::Lz4(lz4::Unlz4::new(compressed)?),
             Compression::Zstd => DecoderKind::Zstd(zstd::Unzstd::new(compressed)),
         }))
+    }
+
+    /// Like [`Decoder::new`], but also collects what [`Decoder::framing`] needs. Only new batches are verified, because
+    /// stored ones must remain readable.
+    pub(crate) fn verifying(
+        compression: Compression,
+        compressed: &'a [u8],
+    ) -> io::Result<Decoder<'a>> {
+        let mut decoder = Decoder::new(compression, compressed)?;
+        if let DecoderKind::Lz4(reader) = &mut decoder.kind {
+            reader.verify_content();
+        }
+        Ok(decoder)
+    }
+
+    /// Call this at the end of the stream.
+    pub(crate) fn framing(&self) -> Framing {
+        match &self.kind {
+            DecoderKind::None(_) | DecoderKind::Zstd(_) => Framing::Regular,
+            DecoderKind::Gzip(reader) => reader.framing(),
+            DecoderKind::Snappy(reader) => reader.framing(),
+            DecoderKind::Lz4(reader) => reader.framing(),
+        }
     }
 
     /// Decodes a message of format 0 or 1. In format 0, the header checksum of an LZ4 frame is wrong and is ignored.

@@ -4,7 +4,7 @@
 use std::io;
 
 use super::buffer::Buffer;
-use super::corrupt;
+use super::{Framing, corrupt};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEAD_BYTES: usize = 16;
@@ -17,6 +17,8 @@ const RATIO_MAX: usize = 22;
 pub(super) struct Unsnap<'a> {
     rest: &'a [u8],
     raw: bool,
+    /// Whether another stream or an empty block was found.
+    is_irregular: bool,
 }
 
 impl<'a> Unsnap<'a> {
@@ -25,6 +27,7 @@ impl<'a> Unsnap<'a> {
         let mut reader = Unsnap {
             rest: compressed,
             raw: !framed,
+            is_irregular: false,
         };
         if framed {
             let version = i32::from_be_bytes(*compressed[8..].first_chunk().expect("16 bytes"));
@@ -34,6 +37,14 @@ impl<'a> Unsnap<'a> {
             reader.rest = &compressed[HEAD_BYTES..];
         }
         Ok(reader)
+    }
+
+    pub(super) fn framing(&self) -> Framing {
+        if self.is_irregular || !self.rest.is_empty() {
+            Framing::Irregular
+        } else {
+            Framing::Regular
+        }
     }
 
     /// The next compressed block; `None` at the end.
@@ -48,6 +59,7 @@ impl<'a> Unsnap<'a> {
             };
             if length[..] == MAGIC[..4] && self.rest.len() >= HEAD_BYTES {
                 self.rest = &self.rest[HEAD_BYTES..]; // another stream begins
+                self.is_irregular = true;
                 continue;
             }
             let length = usize::try_from(i32::from_be_bytes(*length))
@@ -72,6 +84,7 @@ impl<'a> Unsnap<'a> {
             if size.map_err(io::Error::other)? > 0 {
                 return Ok(length);
             }
+            self.is_irregular = true;
         }
         Ok(0)
     }

@@ -91,7 +91,6 @@ enum Source<'a> {
         stream: Box<StreamSource<'a>>,
         /// The base of the inner offsets.
         base: i64,
-        is_first: bool,
     },
     Failed(RecordError),
     Over,
@@ -112,30 +111,15 @@ impl<'a> OldMessages<'a> {
     }
 
     fn next_inner(&mut self) -> Result<Option<OldMessage>, RecordError> {
-        let Source::Inner {
-            stream,
-            base,
-            is_first,
-        } = &mut self.source
-        else {
+        let Source::Inner { stream, base } = &mut self.source else {
             return Ok(None);
         };
-        let was_first = std::mem::take(is_first);
         let inner = next_message(stream, self.limits.record_bytes_max)?;
         let Some((inner_offset, body)) = inner else {
-            return if was_first {
-                Err(RecordError::Malformed("no messages in a compressed one"))
-            } else {
-                Ok(None)
-            };
+            return Ok(None);
         };
         let (magic, attributes) = (body[MAGIC_AT - CRC_AT] as i8, body[MAGIC_AT - CRC_AT + 1]);
-        if !(0..=1).contains(&magic) {
-            return Err(RecordError::Malformed("an inner message of another format"));
-        }
-        if attributes & CODEC_MASK != 0 {
-            return Err(RecordError::Malformed("a compressed inner message"));
-        }
+        check_inner(magic, attributes)?;
         Ok(Some(OldMessage {
             offset: Offset(base.wrapping_add(inner_offset)),
             timestamp: match self.wrapper.timestamp_type() {
@@ -175,59 +159,144 @@ fn open_wrapper<'a>(
     batch: &'a Bytes,
     limits: Limits,
 ) -> Result<Source<'a>, RecordError> {
-    let codec = header.compression().map_err(RecordError::UnknownCodec)?;
-    if codec == Compression::Zstd {
-        return Err(RecordError::UnknownCodec(codec.id()));
-    }
-    let (_, value) = fields(&batch[CRC_AT..])?;
-    let value = value.ok_or(RecordError::Malformed("a compressed message without value"))?;
-    let value = &batch[CRC_AT..][value];
-    let open = || -> Result<StreamSource<'a>, RecordError> {
-        let decoder = Decoder::of_message(codec, header.magic(), value)?;
-        Ok(StreamSource::new(decoder, limits.batch_bytes_max))
-    };
-    // The first inner offset follows from the last one, so the messages are read twice. This needs no memory for them.
-    let base = match header.magic() {
-        0 => 0,
-        _ => base_of_inner(header.base_offset_raw(), &mut open()?)?,
-    };
+    let OldStream { source, base, .. } = open_stream(header, batch, limits)?;
     Ok(Source::Inner {
-        stream: Box::new(open()?),
+        stream: Box::new(source),
         base,
-        is_first: true,
     })
 }
 
-/// The base of the inner offsets of a format 1 wrapper.
-fn base_of_inner(wrapper: i64, stream: &mut StreamSource) -> Result<i64, RecordError> {
-    if wrapper == 0 {
-        return Ok(0); // some clients sent their wrappers with offset 0
-    }
-    let mut last = 0;
+/// The messages of a batch in format 0 or 1, as a stream.
+pub(crate) struct OldStream<'a> {
+    pub source: StreamSource<'a>,
+    /// The base of their offsets.
+    pub base: i64,
+    /// The number of complete messages, which is at least 1.
+    pub count: u32,
+}
+
+/// The first inner offset follows from the last one, so a wrapper's messages are read twice. This needs no memory for
+/// them.
+pub(crate) fn open_stream<'a>(
+    header: &BatchHeader,
+    batch: &'a [u8],
+    limits: Limits,
+) -> Result<OldStream<'a>, RecordError> {
+    let codec = header.compression().map_err(RecordError::UnknownCodec)?;
+    let open = |bytes: &'a [u8]| -> Result<StreamSource<'a>, RecordError> {
+        let decoder = Decoder::of_message(codec, header.magic(), bytes)?;
+        Ok(StreamSource::new(decoder, limits.batch_bytes_max))
+    };
+    let (bytes, base, count) = match codec {
+        Compression::None => (batch, 0, 1),
+        Compression::Zstd => return Err(RecordError::UnknownCodec(codec.id())),
+        _ => {
+            let (_, value) = fields(&batch[CRC_AT..])?;
+            let value =
+                value.ok_or(RecordError::Malformed("a compressed message without value"))?;
+            let value = &batch[CRC_AT..][value];
+            let (count, last) = count_inner(&mut open(value)?)?;
+            (value, base_of_inner(header, last)?, count)
+        }
+    };
+    Ok(OldStream {
+        source: open(bytes)?,
+        base,
+        count,
+    })
+}
+
+/// The number of complete inner messages, and the offset of the last one.
+fn count_inner(stream: &mut StreamSource) -> Result<(u32, i64), RecordError> {
+    let (mut count, mut last) = (0, 0);
     while let Some((offset, length)) = next_head(stream)? {
         match stream.skip(length) {
-            Ok(()) => last = offset,
+            Ok(()) => (count, last) = (count + 1, offset),
             Err(RecordError::Cut) => break,
             Err(error) => return Err(error),
         }
     }
-    if last <= wrapper {
-        Ok(wrapper.wrapping_sub(last))
+    match count {
+        0 => Err(RecordError::Malformed("no messages in a compressed one")),
+        _ => Ok((count, last)),
+    }
+}
+
+/// The base of a wrapper's inner offsets, of which `last` is the last one.
+fn base_of_inner(wrapper: &BatchHeader, last: i64) -> Result<i64, RecordError> {
+    let offset = wrapper.base_offset_raw();
+    // Some clients sent their wrappers of format 1 with offset 0.
+    if wrapper.magic() == 0 || offset == 0 {
+        Ok(0)
+    } else if last <= offset {
+        Ok(offset.wrapping_sub(last))
     } else {
         Err(RecordError::Malformed("an offset below its inner ones"))
     }
 }
 
+/// The fields of a message that precede its key.
+pub(crate) struct Prefix {
+    /// The stored offset, without the base of a wrapper.
+    pub offset: i64,
+    pub timestamp: Timestamp,
+    /// Size of the message from its CRC on.
+    pub length: usize,
+    /// The position in the stream at which the message ends.
+    pub end: u64,
+}
+
+/// Reads the next message of [`OldStream`] up to the length of its key.
+pub(crate) fn read_prefix(
+    stream: &mut StreamSource,
+    wrapper: &BatchHeader,
+    bytes_max: u32,
+) -> Result<Prefix, RecordError> {
+    let (offset, length) = next_head(stream)?.ok_or(RecordError::Cut)?;
+    check_length(length, bytes_max)?;
+    let end = stream.position() + length as u64;
+    let [.., magic, attributes] = stream.array::<6>()?;
+    check_inner(magic as i8, attributes)?;
+    let own = match magic {
+        0 => Timestamp::NONE,
+        _ => Timestamp(i64::from_be_bytes(stream.array()?)),
+    };
+    let timestamp = match wrapper.timestamp_type() {
+        TimestampType::LogAppendTime if magic > 0 => wrapper.max_timestamp(),
+        _ => own,
+    };
+    Ok(Prefix {
+        offset,
+        timestamp,
+        length,
+        end,
+    })
+}
+
+fn check_inner(magic: i8, attributes: u8) -> Result<(), RecordError> {
+    if !(0..=1).contains(&magic) {
+        return Err(RecordError::Malformed("an inner message of another format"));
+    }
+    if attributes & CODEC_MASK != 0 {
+        return Err(RecordError::Malformed("a compressed inner message"));
+    }
+    Ok(())
+}
+
+fn check_length(length: usize, max: u32) -> Result<(), RecordError> {
+    if length > max as usize {
+        let bytes = length as u32;
+        return Err(RecordError::TooLarge { bytes, max });
+    }
+    Ok(())
+}
+
 /// The offset and the length of the next inner message. `None` at the end, also within these 12 bytes.
 fn next_head(stream: &mut StreamSource) -> Result<Option<(i64, usize)>, RecordError> {
-    let mut head = [0; LOG_OVERHEAD_BYTES];
-    for byte in &mut head {
-        *byte = match stream.byte() {
-            Ok(byte) => byte,
-            Err(RecordError::Cut) => return Ok(None),
-            Err(error) => return Err(error),
-        };
-    }
+    let head = match stream.array::<LOG_OVERHEAD_BYTES>() {
+        Err(RecordError::Cut) => return Ok(None),
+        head => head?,
+    };
     let [offset @ .., l0, l1, l2, l3] = head;
     let length = i32::from_be_bytes([l0, l1, l2, l3]);
     if length < LENGTH_MIN {
@@ -245,10 +314,7 @@ fn next_message(
     let Some((offset, length)) = next_head(stream)? else {
         return Ok(None);
     };
-    if length > bytes_max as usize {
-        let (bytes, max) = (length as u32, bytes_max);
-        return Err(RecordError::TooLarge { bytes, max });
-    }
+    check_length(length, bytes_max)?;
     let mut body = Vec::new();
     match stream.read_into(length, &mut body) {
         Ok(()) => Ok(Some((offset, body.into()))),

@@ -25,6 +25,7 @@ use crate::{BatchHeader, Compression, LOG_OVERHEAD_BYTES, TimestampType};
 
 pub use encode::encode_messages;
 pub use messages::{OldMessage, OldMessages};
+pub(crate) use messages::{OldStream, Prefix, open_stream, read_prefix};
 
 const CRC_AT: usize = LOG_OVERHEAD_BYTES;
 const ATTRIBUTES_AT: usize = 17;

@@ -3,10 +3,12 @@
 
 mod builder;
 mod check;
+mod framing;
 mod memory;
 mod mutate;
 mod old;
 mod replicated;
+mod scan;
 
 use bytes::Bytes;
 use milena_base::{Prng, Timestamp};

@@ -2,8 +2,11 @@
 //! that zstd allocates in C is not counted; its window has at most 128 MiB.)
 
 use bytes::Bytes;
-use milena_base::Prng;
-use milena_records::{BatchBuilder, CheckOptions, Compression, Limits, check};
+use milena_base::{ErrorCode, Prng};
+use milena_records::{
+    Batch, BatchBuilder, CheckOptions, Compression, Limits, NewRecord, TimestampType, check,
+    encode_messages, retain_records,
+};
 use milena_testkit::peak_memory;
 
 use crate::{NOW, plain, sample};
@@ -59,5 +62,71 @@ fn a_batch_with_a_huge_decompressed_size_needs_little_memory() {
             !passed && peak.bytes < 256 * 1024,
             "{compression}: {peak:?}"
         );
+    }
+}
+
+const BOUND: usize = 6 << 20;
+
+/// Batches of a few kilobytes whose second record takes more than [`BOUND`]: by its key, by its value, by the number of
+/// its headers, and in message format 1.
+fn bombs() -> Vec<Batch> {
+    let zeros = vec![0; 16 << 20];
+    let headers = vec![(&b""[..], None); 200_000];
+    let large = [
+        NewRecord {
+            key: Some(&zeros),
+            ..plain(b"v")
+        },
+        plain(&zeros),
+        NewRecord {
+            headers: &headers,
+            ..plain(b"v")
+        },
+    ];
+    let bombs = large.map(|record| {
+        let mut builder = BatchBuilder::new(Compression::Zstd);
+        builder.append(plain(b"first")).unwrap();
+        builder.append(record).unwrap();
+        Batch::parse(builder.build().to_bytes()).unwrap()
+    });
+    let records = bombs[1].records(Limits::default());
+    let records: Vec<_> = records.map(Result::unwrap).collect();
+    let codec = Compression::Lz4.into();
+    let old = encode_messages(1, codec, TimestampType::CreateTime, &records).unwrap();
+    [&bombs[..], &[Batch::parse(old).unwrap()]].concat()
+}
+
+#[test]
+fn a_huge_record_is_scanned_compacted_and_recompressed_in_little_memory() {
+    let limits = Limits::default();
+    for (index, bomb) in bombs().iter().enumerate() {
+        let peak = peak_memory(|| {
+            let mut scan = bomb.scan(limits);
+            let mut is_held = || scan.next_within(1 << 20).unwrap().unwrap().1.is_some();
+            assert_eq!([is_held(), is_held()], [true, false]);
+            let kept = retain_records(bomb, &[false, true], None, limits).unwrap();
+            let kept = Batch::parse(kept).unwrap().scan(limits).next();
+            let sizes = |o: milena_records::Outline| (o.key_bytes, o.value_bytes, o.headers);
+            let original = bomb.scan(limits).last().unwrap().unwrap();
+            assert_eq!(sizes(kept.unwrap().unwrap()), sizes(original));
+        });
+        assert!((peak.bytes as usize) < BOUND, "{index}: {peak:?}");
+        if index > 1 {
+            continue;
+        }
+        for (target, code) in [
+            (Compression::None, Some(ErrorCode::MessageTooLarge)),
+            (Compression::Lz4, None),
+        ] {
+            let options = CheckOptions {
+                compression: Some(target.into()),
+                ..Default::default()
+            };
+            let peak = peak_memory(|| {
+                let checked = check(bomb.bytes().clone(), &options, NOW);
+                assert_eq!(checked.err().map(|rejected| rejected.code), code);
+            });
+            assert!((peak.bytes as usize) < BOUND, "{index} {target}: {peak:?}");
+        }
     }
 }
