@@ -51,6 +51,8 @@ pub struct LogDir {
     lines: Mutex<CheckpointOffsets>,
     /// Copies of partitions that were in progress when the directory was loaded.
     futures: BTreeMap<TopicPartition, PathBuf>,
+    /// The number of partitions when the directory was loaded.
+    partitions_loaded: usize,
     warnings: Vec<String>,
     /// Whether the recovery point checkpoint is damaged.
     recovery_points_lost: bool,
@@ -101,6 +103,7 @@ impl LogDir {
             broker_epoch: None,
             lines: Mutex::default(),
             futures: BTreeMap::new(),
+            partitions_loaded: 0,
             warnings: Vec::new(),
             recovery_points_lost: false,
         }
@@ -140,6 +143,7 @@ impl LogDir {
             }
         }
         lines.mark_missing(&there);
+        self.partitions_loaded = there.len();
         self.lines = Mutex::new(lines);
         let marker = self.path.join(clean_shutdown::FILE);
         if let Some(text) = read_text(&*self.disk, &marker)? {
@@ -189,6 +193,11 @@ impl LogDir {
     /// The broker epoch from the last clean stop; `None` after a crash.
     pub fn clean_broker_epoch(&self) -> Option<i64> {
         self.broker_epoch
+    }
+
+    /// The number of partitions that [`LogDir::load`] found.
+    pub fn partitions_loaded(&self) -> usize {
+        self.partitions_loaded
     }
 
     /// Messages about damaged files, for the server's log.
@@ -313,6 +322,15 @@ impl LogDir {
     /// The path of a partition's directory, whether it exists or not.
     pub fn partition_path(&self, partition: &TopicPartition) -> PathBuf {
         self.path.join(names::directory(partition))
+    }
+
+    /// The topic id in a partition's directory, without opening its log. `None` if it cannot be read.
+    pub fn topic_id_of(&self, partition: &TopicPartition) -> Option<Uuid> {
+        let path = self
+            .partition_path(partition)
+            .join(names::PARTITION_METADATA);
+        let text = read_text(&*self.disk, &path).ok()??;
+        crate::partition_metadata::parse(text.as_bytes()).ok()
     }
 
     /// Renames a partition's directory, for example to delete the partition. Its log has to be closed before. Returns

@@ -103,6 +103,13 @@ impl LogReader {
         self.shared.recovery_point()
     }
 
+    /// Like [`Log::recovered_from`](crate::Log::recovered_from), but never within the active segment.
+    pub fn recovered_from(&self) -> Offset {
+        let complete = self.segment_base_of(Offset::MAX);
+        let flushed = self.recovery_point().min(complete);
+        flushed.min(self.shared.deferred_from())
+    }
+
     /// The first unstable offset: the first offset of a transaction that is open, or whose marker is not below the high
     /// watermark.
     pub fn first_unstable_offset(&self) -> Option<Offset> {
@@ -321,7 +328,7 @@ impl LogReader {
             record_bytes_max: u32::MAX,
             batch_bytes_max: BATCH_DECOMPRESSED_BYTES_MAX,
         };
-        for record in batch.records(limits) {
+        for record in batch.scan(limits) {
             let record = record.map_err(|error| corrupt(&error))?;
             if wanted(record.timestamp, record.offset) {
                 return Ok(Some((record.timestamp, record.offset)));

@@ -14,9 +14,9 @@ use std::io;
 
 use bytes::Bytes;
 use milena_base::{Offset, Timestamp};
-use milena_records::{Batch, BatchHeader, Limits, Record, emptied, retain_records};
+use milena_records::{Batch, BatchHeader, Limits, emptied, retain_records};
 
-use super::offset_map::OffsetMap;
+use super::offset_map::{Keyed, OffsetMap};
 use super::source::invalid;
 use super::transactions::TransactionRole;
 
@@ -117,14 +117,14 @@ impl CleaningRules {
         counts: &mut Counts,
     ) -> io::Result<SelectedRecords> {
         let mut selected = SelectedRecords::default();
-        for record in batch.records(Limits::default()) {
-            let record = record.map_err(invalid)?;
+        let mut scan = batch.scan(Limits::default());
+        while let Some(keyed) = map.next_keyed(&mut scan).map_err(invalid)? {
             let keep =
-                batch.header().is_control() || self.keeps(batch.header(), &record, map, counts);
+                batch.header().is_control() || self.keeps(batch.header(), keyed, map, counts);
             selected.keep.push(keep);
             if keep {
                 selected.kept += 1;
-                selected.tombstones |= record.value.is_none();
+                selected.tombstones |= keyed.0.value_bytes < 0;
             }
         }
         Ok(selected)
@@ -133,21 +133,21 @@ impl CleaningRules {
     fn keeps(
         &self,
         header: &BatchHeader,
-        record: &Record,
+        (record, key): Keyed,
         map: &OffsetMap,
         counts: &mut Counts,
     ) -> bool {
         if record.offset > map.latest() {
             return true;
         }
-        let Some(key) = &record.key else {
+        let Some(key) = key else {
             counts.keyless += 1;
             return false;
         };
         let is_newest = map.get(key).is_none_or(|newest| record.offset >= newest);
         let is_needed = || {
             let horizon = header.delete_horizon();
-            record.value.is_some() || horizon.is_none_or(|horizon| self.now < horizon)
+            record.value_bytes >= 0 || horizon.is_none_or(|horizon| self.now < horizon)
         };
         is_newest && is_needed()
     }

@@ -347,9 +347,9 @@ impl Cleaning {
     }
 
     fn map_records(&mut self, batch: &Batch) -> io::Result<bool> {
-        for record in batch.records(milena_records::Limits::default()) {
-            let record = record.map_err(source::invalid)?;
-            let Some(key) = &record.key else { continue };
+        let mut scan = batch.scan(milena_records::Limits::default());
+        while let Some((record, key)) = self.map.next_keyed(&mut scan).map_err(source::invalid)? {
+            let Some(key) = key else { continue };
             if record.offset < self.first_dirty {
                 continue;
             }
@@ -430,9 +430,17 @@ impl Cleaning {
         let mut kept = Kept::default();
         for batch in source.next(self.io_buffer_bytes)? {
             self.copy_batch(&batch, &copying.target, &mut kept)?;
+            // A batch can grow when it is compressed again.
+            if kept.bytes > 2 * self.io_buffer_bytes {
+                self.write_kept(copying, std::mem::take(&mut kept))?;
+            }
         }
         copying.source = Some(source);
-        self.stats.bytes_written += kept.bytes();
+        self.write_kept(copying, kept)
+    }
+
+    fn write_kept(&mut self, copying: &mut Copying, kept: Kept) -> io::Result<()> {
+        self.stats.bytes_written += kept.bytes as u64;
         let parts: Vec<&[u8]> = kept.parts.iter().map(|part| &part[..]).collect();
         let interval = self.options.index_interval_bytes;
         copying
@@ -488,6 +496,7 @@ impl Cleaning {
 struct Kept {
     parts: Vec<Bytes>,
     appended: Vec<AppendedBatch>,
+    bytes: usize,
 }
 
 impl Kept {
@@ -499,13 +508,7 @@ impl Kept {
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp(),
         });
+        self.bytes += bytes.len();
         self.parts.push(bytes);
-    }
-
-    fn bytes(&self) -> u64 {
-        self.appended
-            .iter()
-            .map(|batch| u64::from(batch.size))
-            .sum()
     }
 }

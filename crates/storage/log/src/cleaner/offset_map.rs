@@ -5,6 +5,7 @@
 //! hash. Kafka uses MD5, with which a client can make the cleaner remove another key's record.
 
 use milena_base::Offset;
+use milena_records::{Field, Outline, Piece, RecordError, Scan};
 use sha2::{Digest, Sha256};
 
 const HASH_BYTES: usize = 16;
@@ -13,6 +14,11 @@ const ENTRY_BYTES: usize = HASH_BYTES + 8;
 const HASHED_PROBES: usize = HASH_BYTES / 4;
 
 pub(super) type HashSecret = [u8; 16];
+
+type KeyHash = [u8; HASH_BYTES];
+
+/// A record, and the hash of its key unless that is null.
+pub(super) type Keyed = (Outline, Option<KeyHash>);
 
 pub(super) struct OffsetMap {
     secret: HashSecret,
@@ -66,9 +72,8 @@ impl OffsetMap {
     }
 
     /// Stores the newest offset of a key. The map must not be full.
-    pub(super) fn put(&mut self, key: &[u8], offset: Offset) {
+    pub(super) fn put(&mut self, hash: KeyHash, offset: Offset) {
         debug_assert!(!self.is_full());
-        let hash = self.hash(key);
         let Some(slot) = self.find(&hash) else {
             unreachable!("a map that is not full has a place");
         };
@@ -83,18 +88,22 @@ impl OffsetMap {
     }
 
     /// The newest offset of a key, if the map has the key.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Offset> {
-        let hash = self.hash(key);
+    pub(super) fn get(&self, hash: KeyHash) -> Option<Offset> {
         self.find(&hash).and_then(|slot| self.offset_at(slot))
     }
 
-    fn hash(&self, key: &[u8]) -> [u8; HASH_BYTES] {
-        let digest = Sha256::new_with_prefix(self.secret)
-            .chain_update(key)
-            .finalize();
-        let mut hash = [0; HASH_BYTES];
-        hash.copy_from_slice(&digest[..HASH_BYTES]);
-        hash
+    /// Reads the next record. Its key is hashed piece by piece, because it may be huge after decompression.
+    pub(super) fn next_keyed(&self, scan: &mut Scan) -> Result<Option<Keyed>, RecordError> {
+        let mut digest = Sha256::new_with_prefix(self.secret);
+        let record = scan.next_with(|piece| {
+            if let Piece::Bytes(Field::Key, bytes) = piece {
+                digest.update(bytes);
+            }
+        });
+        let hash = || *digest.finalize().first_chunk().expect("32 bytes");
+        Ok(record
+            .transpose()?
+            .map(|record| (record, (record.key_bytes >= 0).then(hash))))
     }
 
     /// The slot that holds this hash, or an empty slot for it. `None` if there is neither.
@@ -124,6 +133,10 @@ impl OffsetMap {
 mod tests {
     use super::*;
 
+    fn hash(key: u32) -> KeyHash {
+        *Sha256::digest(key.to_be_bytes()).first_chunk().unwrap()
+    }
+
     #[test]
     fn the_offset_map_has_the_newest_offset_of_each_key_until_it_is_full() {
         // The map has a hundred slots and uses all of them.
@@ -132,7 +145,7 @@ mod tests {
         for key in 0..100u32 {
             for _ in 0..3 {
                 if !map.is_full() {
-                    map.put(&key.to_be_bytes(), Offset(offset));
+                    map.put(hash(key), Offset(offset));
                     offset += 1;
                 }
             }
@@ -141,9 +154,9 @@ mod tests {
         assert!(map.is_full());
         for key in 0..99u32 {
             let newest = Offset(i64::from(key) * 3 + 2);
-            assert_eq!(map.get(&key.to_be_bytes()), Some(newest));
+            assert_eq!(map.get(hash(key)), Some(newest));
         }
-        assert_eq!(map.get(b"another"), None);
+        assert_eq!(map.get(hash(100)), None);
         assert_eq!(map.latest(), Offset(offset - 1));
     }
 

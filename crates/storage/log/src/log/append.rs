@@ -43,7 +43,7 @@ impl Log {
         now: Now,
     ) -> Result<LogAppended, AppendError> {
         self.check_writable()?;
-        self.write_topic_id()?;
+        self.write_due_files()?;
         let log_append_time = self.options.log_append_time.then_some(now.wall);
         batch.stamp(self.log_end(), epoch, log_append_time);
         let (header, parts) = (batch.header(), batch.parts());
@@ -88,7 +88,7 @@ impl Log {
         let Some((first, last)) = batches.first().zip(batches.last()) else {
             return Ok(None);
         };
-        self.write_topic_id()?;
+        self.write_due_files()?;
         let (first, last) = (*first.header(), *last.header());
         if self.is_start_within(&first) {
             self.check_offsets(batches, first.base_offset())?;

@@ -1,6 +1,7 @@
 //! A clean stop of a log: it completes the indexes, writes a producer snapshot, and makes everything durable. A log can
 //! wait for the disk by itself. Thousands of logs can share one sync of their file system.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use milena_base::{Now, Offset};
 use milena_disk::{place, stage};
 
 use crate::error::Fault;
-use crate::log::Log;
+use crate::log::deferred::unless_fault_is_full;
+use crate::log::{Log, unless_full};
 use crate::names::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::partition_metadata;
 use crate::segment::Env;
@@ -20,6 +22,8 @@ pub struct Closed {
     pub first_segment_base: Offset,
     pub recovery_point: Offset,
     pub is_tiered: bool,
+    /// Whether all files were written. Otherwise the disk was full, and the next start has to recover the log.
+    pub is_complete: bool,
 }
 
 /// A log that was closed without waiting for the disk. The caller syncs the file system, calls [`Unsynced::rename_staged`], and
@@ -57,26 +61,40 @@ impl Log {
         self.shared.unflushed.len() + usize::from(self.is_dirty())
     }
 
-    /// Makes everything durable and closes the log.
-    pub fn close_cleanly(mut self, now: Now) -> Result<Closed, Fault> {
+    /// Makes everything durable and closes the log. Fails unless it is [complete](Closed::is_complete).
+    pub fn close_cleanly(self, now: Now) -> Result<Closed, Fault> {
+        let env = Arc::clone(&self.shared.env);
+        let closed = self.close(now)?;
+        if closed.is_complete {
+            Ok(closed)
+        } else {
+            Err(env.fault(io::ErrorKind::StorageFull.into()))
+        }
+    }
+
+    /// Makes the records durable, with all other files that fit on the disk, and closes the log.
+    pub fn close(mut self, now: Now) -> Result<Closed, Fault> {
+        let (recovered_from, mut is_complete) = (self.recovered_from(), true);
         if self.is_dirty() {
-            self.write_last()?;
-            self.write_topic_id()?;
+            is_complete = self.write_last()?;
+            is_complete &= unless_fault_is_full(self.write_topic_id())?;
             if let Some(flush) = self.prepare_flush(self.log_end(), self.indexes_dirty)? {
                 flush.run()?;
                 self.finish_flush(&flush, now.mono);
             }
+            is_complete &= !self.has_deferred_writes();
         }
         self.active.close_files();
-        Ok(self.closed())
+        Ok(self.closed(is_complete, recovered_from))
     }
 
-    /// Closes the log without waiting for the disk.
+    /// Like [`Log::close`], without waiting for the disk.
     pub fn close_unsynced(mut self) -> Result<Unsynced, Fault> {
         let env = Arc::clone(&self.shared.env);
+        let (recovered_from, mut is_complete) = (self.recovered_from(), true);
         let mut small = Vec::new();
         if self.is_dirty() {
-            self.write_last()?;
+            is_complete = self.write_last()?;
             if self.epochs_version.is_dirty() {
                 let text = self.epochs_text();
                 small.push((LEADER_EPOCH_CHECKPOINT, text));
@@ -90,37 +108,54 @@ impl Log {
         for (name, text) in small {
             let path = env.dir().join(name);
             let written = stage(&*env.disk, &path, text.as_bytes());
-            self.guard(written)?;
-            staged.push(path);
+            if self.guard(unless_full(written))? {
+                staged.push(path);
+            } else {
+                is_complete = false;
+            }
         }
         self.active.close_files();
         Ok(Unsynced {
             env,
             staged,
-            closed: self.closed(),
+            closed: self.closed(is_complete, recovered_from),
         })
     }
 
-    /// Writes everything that is only in memory.
-    fn write_last(&mut self) -> Result<(), Fault> {
+    /// Writes everything that is only in memory. Returns whether there was space for it.
+    fn write_last(&mut self) -> Result<bool, Fault> {
         self.check_writable()?;
-        let sealed = self.active.seal();
-        self.guard(sealed)?;
-        let env = Arc::clone(&self.shared.env);
-        let taken = self.snapshots.take(&env, &self.producers);
+        // A recovery that begins at the snapshot relies on the indexes below it.
+        let is_complete = self.write_deferred_indexes()?
+            && self.guard(unless_full(self.active.seal()))?
+            && self.take_snapshot()?;
         // The transaction index may be a new file.
-        if self.guard(taken)? || self.indexes_dirty {
+        if self.indexes_dirty {
             self.shared.unflushed.dir.note();
         }
-        Ok(())
+        Ok(is_complete)
     }
 
-    fn closed(&self) -> Closed {
+    fn take_snapshot(&mut self) -> Result<bool, Fault> {
+        let taken = self.snapshots.take(&self.shared.env, &self.producers);
+        if matches!(taken, Ok(true)) {
+            self.shared.unflushed.dir.note();
+        }
+        self.guard(unless_full(taken))
+    }
+
+    /// `recovered_from` is the value from before the log was closed.
+    fn closed(&self, is_complete: bool, recovered_from: Offset) -> Closed {
         Closed {
             log_start: self.log_start(),
             first_segment_base: self.first_segment_base(),
-            recovery_point: self.recovery_point(),
+            recovery_point: if is_complete {
+                self.recovery_point()
+            } else {
+                recovered_from
+            },
             is_tiered: self.options.tiering.is_some(),
+            is_complete,
         }
     }
 }

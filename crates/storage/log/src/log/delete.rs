@@ -214,7 +214,11 @@ impl Log {
             return Ok(());
         }
         if count == segments.len() {
-            done.rolled = self.roll(now)?;
+            match self.roll_for_deletion(now) {
+                // No file can be created, so the active segment stays until the others have made room.
+                Err(fault) if fault.is_full() && count > 1 => count -= 1,
+                rolled => done.rolled = rolled?,
+            }
         }
         done.reasons.push(why());
         done.segments += count;

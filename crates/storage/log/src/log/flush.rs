@@ -2,13 +2,14 @@
 //! lock, since it waits for the disk. Its result is then noted under the lock.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use milena_base::{Instant, Offset, Plant, planted};
 use milena_disk::replace;
 
 use crate::error::Fault;
-use crate::log::{Log, Shared};
+use crate::log::{Log, Shared, unless_full};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Env, Segment};
 
@@ -26,6 +27,9 @@ pub struct Flush {
     /// The active segment, if it has records to flush, and whether its indexes are flushed, too.
     active: Option<Arc<Segment>>,
     with_indexes: bool,
+    /// Whether there was no space for an index, or for the leader epochs ([`deferred`](crate::log::deferred)).
+    are_indexes_deferred: bool,
+    are_epochs_deferred: AtomicBool,
 }
 
 impl Flush {
@@ -51,7 +55,9 @@ impl Flush {
 
     fn sync(&self, env: &Env) -> io::Result<()> {
         if let Some(text) = self.epochs.as_ref().filter(|_| !planted(Plant::Kafka16541)) {
-            write_epochs(env, text, self.epochs_version, &self.epochs_written)?;
+            let written = write_epochs(env, text, self.epochs_version, &self.epochs_written);
+            self.are_epochs_deferred
+                .store(!unless_full(written)?, Ordering::Release);
         }
         let unflushed = &self.shared.unflushed;
         unflushed.sync(env, self.upto)?;
@@ -92,16 +98,23 @@ impl Log {
     /// Records a completed flush. It is ignored if the log was truncated in the meantime.
     pub fn finish_flush(&mut self, flush: &Flush, now: Instant) {
         self.last_flush = now;
-        let epochs = &mut self.epochs_version;
-        epochs.durable = epochs.durable.max(flush.epochs_version);
+        let are_epochs_deferred = flush.are_epochs_deferred.load(Ordering::Acquire);
+        if !are_epochs_deferred {
+            let epochs = &mut self.epochs_version;
+            epochs.durable = epochs.durable.max(flush.epochs_version);
+        }
         let overtaken = flush.generation != self.shared.generation.current();
+        if are_epochs_deferred || flush.are_indexes_deferred {
+            self.shared.set_deferred_from(self.recovered_from());
+        } else if !overtaken && flush.upto >= self.recovery_point() {
+            self.shared.set_deferred_from(Offset::MAX);
+        }
         if !overtaken && flush.upto > self.recovery_point() {
             self.set_recovery_point(flush.upto.min(self.log_end()));
         }
     }
 
-    /// Writes the leader epoch checkpoint immediately. After a truncation, the old one would contradict the next
-    /// records.
+    /// Writes the leader epoch checkpoint immediately.
     pub(crate) fn write_epochs(&mut self) -> Result<(), Fault> {
         let version = self.epochs_version.current;
         let text = self.epochs_text();
@@ -162,9 +175,9 @@ impl Log {
         }
         let wants_active = upto > self.active.base() || with_indexes;
         let active = (wants_active || !self.active.is_log_synced()).then(|| self.active.clone());
+        let mut are_indexes_written = self.write_deferred_indexes()?;
         if active.is_some() {
-            let written = self.active.write_indexes();
-            self.guard(written)?;
+            are_indexes_written &= self.guard(unless_full(self.active.write_indexes()))?;
         }
         let epochs = (self.epochs_version.is_dirty()).then(|| self.epochs_text());
         Ok(Some(Flush {
@@ -176,6 +189,8 @@ impl Log {
             epochs_written: Arc::clone(&self.epochs_written),
             active,
             with_indexes,
+            are_indexes_deferred: !are_indexes_written,
+            are_epochs_deferred: AtomicBool::new(false),
         }))
     }
 
@@ -183,6 +198,7 @@ impl Log {
     pub(crate) fn needs_sync(&self) -> bool {
         let unflushed = &self.shared.unflushed;
         self.epochs_version.is_dirty()
+            || self.has_deferred_writes()
             || !unflushed.is_empty()
             || !unflushed.dir.are_durable()
             || !unflushed.parent.are_durable()

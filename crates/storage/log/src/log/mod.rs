@@ -2,6 +2,7 @@
 
 mod append;
 mod close;
+mod deferred;
 mod delete;
 mod flush;
 mod gaps;
@@ -33,6 +34,7 @@ use crate::reader::LogReader;
 use crate::segment::{Appender, Env, Segment};
 pub use append::LogAppended;
 pub use close::{Closed, Unsynced};
+pub(crate) use deferred::unless_full;
 pub use delete::{Dropped, Retained};
 pub use flush::Flush;
 pub use open::{OpenHints, Opened};
@@ -57,6 +59,7 @@ pub(crate) struct Shared {
     log_start: AtomicI64,
     log_end: AtomicI64,
     recovery_point: AtomicI64,
+    deferred_from: AtomicI64,
     /// The first offset of an open transaction; −1 if there is none.
     first_unstable: AtomicI64,
 }
@@ -140,6 +143,8 @@ pub struct Log {
     has_no_append: bool,
     /// The newest version of the leader epoch checkpoint that a flush has written.
     epochs_written: Arc<Mutex<u64>>,
+    /// Whether the leader epoch checkpoint has to be written before the next record.
+    are_epochs_due: bool,
     /// Whether the indexes of the active segment may not be durable. Only a clean stop makes them durable.
     indexes_dirty: bool,
     /// The indexes of the active segment are durable below this offset.
@@ -201,7 +206,8 @@ impl Log {
     /// and so does not move this offset.
     pub fn recovered_from(&self) -> Offset {
         let indexed = self.indexed_to.max(self.active.base());
-        self.recovery_point().min(indexed)
+        let complete = indexed.min(self.shared.deferred_from());
+        self.recovery_point().min(complete)
     }
 
     /// Base offset of the first segment. The log start offset is written to a checkpoint only if it is larger, or

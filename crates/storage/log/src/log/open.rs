@@ -34,12 +34,12 @@ use crate::epochs::LeaderEpochs;
 use crate::error::Fault;
 use crate::log::recover::{Rebuilt, epochs_of, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{Log, Segments, Shared, Tiers, Unflushed, Versions};
+use crate::log::{Log, Segments, Shared, Tiers, Unflushed, Versions, unless_full};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
 use crate::producers::ProducerState;
-use crate::segment::{Appender, Env, Segment, rename_to_deleted};
+use crate::segment::{Appender, Env, Segment, remove_files, rename_to_deleted};
 use files::Listing;
 
 /// The largest size of a small text file.
@@ -230,7 +230,7 @@ impl LogLoader<'_> {
         while index < self.segments.len() {
             let unflushed = index >= unflushed_from;
             if unflushed || self.damaged.contains(&self.segments[index].base()) {
-                let truncated = self.recover_at(index)?;
+                let truncated = self.recover_at(index, unflushed)?;
                 if unflushed && (truncated > 0 || self.are_records_missing_after(index)) {
                     self.drop_segments_from(index + 1)?;
                 }
@@ -285,7 +285,9 @@ impl LogLoader<'_> {
         is_loss
     }
 
-    fn recover_at(&mut self, index: usize) -> io::Result<u64> {
+    /// Recovers a segment, and returns the number of bytes that were cut off. Its index entries may stay in memory if it
+    /// `is_unflushed`, because the next recovery then rebuilds them too.
+    fn recover_at(&mut self, index: usize, is_unflushed: bool) -> io::Result<u64> {
         let segment = Arc::clone(&self.segments[index]);
         let (from, mut producers) = match self.producers_within(index)? {
             Some(producers) => (producers.end(), producers),
@@ -299,12 +301,21 @@ impl LogLoader<'_> {
         let epochs_before = rebuilt.epochs.clone();
         let done = recover_segment(&segment, from, self.options, &mut rebuilt)?;
         self.epochs_dirty |= self.epochs != epochs_before;
+        let are_indexes_written = !segment.has_unwritten_indexes();
+        if !are_indexes_written && !is_unflushed {
+            // The next start would trust incomplete indexes, but it rebuilds missing ones.
+            let indexes = [FileKind::OffsetIndex, FileKind::TimeIndex];
+            remove_files(&*self.env.disk, &indexes.map(|kind| segment.path(kind)))?;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         if from == segment.base() && self.hints.recovery_point > from {
             // The recovery point also means that the indexes below it are durable. The new snapshot would make the next
             // recovery rely on that, so the indexes are synced first.
             segment.sync()?;
         }
-        self.snapshots.take(&self.env, &producers)?;
+        if are_indexes_written {
+            unless_full(self.snapshots.take(&self.env, &producers))?;
+        }
         self.producers = Some(producers);
         self.recovered.push(segment.base());
         self.opened.recovered_segments += 1;
@@ -385,7 +396,7 @@ impl LogLoader<'_> {
             let next = match last.read_next_offset(last.size())? {
                 Some(next) => next,
                 None => {
-                    self.recover_at(self.segments.len() - 1)?;
+                    self.recover_at(self.segments.len() - 1, false)?;
                     self.segments[self.segments.len() - 1].next_offset()
                 }
             };
@@ -485,6 +496,7 @@ impl LogLoader<'_> {
             log_start: AtomicI64::new(start.0),
             log_end: AtomicI64::new(next.0),
             recovery_point: AtomicI64::new(recovery_point.0),
+            deferred_from: AtomicI64::new(Offset::MAX.0),
             first_unstable: AtomicI64::new(first_unstable.0),
         };
         Ok(Parts {
@@ -511,7 +523,7 @@ impl LogLoader<'_> {
         let mut state = ProducerState::starting_at(next);
         for offset in bases.chain([next]) {
             state.set_end(offset);
-            self.snapshots.take(&self.env, &state)?;
+            unless_full(self.snapshots.take(&self.env, &state))?;
         }
         Ok(state)
     }
@@ -534,7 +546,7 @@ impl LogLoader<'_> {
             next,
             self.now,
         )?;
-        self.snapshots.take(&self.env, &producers)?;
+        unless_full(self.snapshots.take(&self.env, &producers))?;
         Ok(producers)
     }
 }
@@ -569,6 +581,7 @@ impl Parts {
             epochs_version: Versions::new(self.epochs_dirty),
             has_no_append: true,
             epochs_written: Arc::default(),
+            are_epochs_due: false,
             indexes_dirty: self.is_end_unsynced,
             indexed_to: self.indexed_to,
             last_flush: now,

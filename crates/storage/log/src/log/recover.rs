@@ -6,8 +6,8 @@ use std::sync::Arc;
 use milena_base::{Epoch, Now, Offset};
 
 use crate::epochs::LeaderEpochs;
-use crate::log::Log;
 use crate::log::snapshots::ProducerSnapshots;
+use crate::log::{Log, unless_full};
 use crate::marker;
 use crate::options::LogOptions;
 use crate::producers::{ProducerBatch, ProducerState};
@@ -176,7 +176,7 @@ impl Log {
             end,
             now,
         )?;
-        self.snapshots.take(&env, &self.producers)?;
+        unless_full(self.snapshots.take(&env, &self.producers))?;
         Ok(())
     }
 }

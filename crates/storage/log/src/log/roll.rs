@@ -1,11 +1,12 @@
 //! Closes a segment and opens the next one.
 
+use std::io;
 use std::sync::Arc;
 
 use milena_base::{Now, Offset, reached};
 
 use crate::error::Fault;
-use crate::log::{Flush, Log, Segments};
+use crate::log::{Flush, Log, Segments, unless_full};
 use crate::segment::{Appender, Segment};
 
 impl Log {
@@ -13,6 +14,19 @@ impl Log {
     /// flush of the closed segment.
     pub fn roll(&mut self, now: Now) -> Result<Option<Flush>, Fault> {
         self.roll_at(self.log_end(), now)
+    }
+
+    /// Like [`Log::roll`], for a caller that deletes all other segments next. Their indexes and the producer snapshot
+    /// are then dispensable, so this works on a full disk.
+    pub(crate) fn roll_for_deletion(&mut self, now: Now) -> Result<Option<Flush>, Fault> {
+        self.check_writable()?;
+        let base = self.log_end();
+        if base == self.active.base() {
+            return Ok(None);
+        }
+        let completed = self.complete_active(base);
+        self.guard(unless_full(completed))?;
+        self.open_segment(base, now)
     }
 
     /// Opens a segment that begins at `base`, or at the log end offset if that is larger.
@@ -26,15 +40,23 @@ impl Log {
             reached("a segment begins after a gap");
             self.flush(now.mono)?;
         }
-        let sealed = self.active.seal();
-        self.guard(sealed)?;
+        let completed = self.complete_active(base);
+        self.guard(completed)?;
+        self.open_segment(base, now)
+    }
+
+    /// Completes the indexes of the active segment, and writes the producer snapshot for the next one at `base`.
+    fn complete_active(&mut self, base: Offset) -> io::Result<()> {
         self.shared.unflushed.add(&self.active);
+        self.active.seal()?;
         self.producers.set_end(base);
-        let env = Arc::clone(&self.shared.env);
-        let taken = self.snapshots.take(&env, &self.producers);
-        self.guard(taken)?;
+        let taken = self.snapshots.take(&self.shared.env, &self.producers);
+        taken.map(drop)
+    }
+
+    fn open_segment(&mut self, base: Offset, now: Now) -> Result<Option<Flush>, Fault> {
         self.sync_before_next_segment(base)?;
-        let created = Segment::create(&env, base, &self.options);
+        let created = Segment::create(&self.shared.env, base, &self.options);
         let segment = Arc::new(self.guard(created)?);
         self.shared.unflushed.dir.note();
         let mut segments = Segments::clone(&self.shared.segments.load());

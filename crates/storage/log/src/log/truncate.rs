@@ -79,7 +79,7 @@ impl Log {
         self.shared.unflushed.dir.note();
         self.indexes_dirty = true;
         self.generation_bump_after_cut();
-        self.write_epochs()
+        self.write_truncated_epochs()
     }
 
     /// Removes all records. The log then begins at `offset`.
@@ -114,7 +114,7 @@ impl Log {
         self.producers = ProducerState::starting_at(offset);
         self.publish_first_unstable();
         self.generation_bump_after_cut();
-        self.write_epochs()
+        self.write_truncated_epochs()
     }
 
     /// Removes the files of all segments and producer snapshots.

@@ -73,9 +73,22 @@ impl Unflushed {
         self.segments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a closed segment.
+    /// Adds a closed segment, unless a roll that failed has added it before.
     pub(crate) fn add(&self, segment: &Arc<Segment>) {
-        self.segments().push(Arc::clone(segment));
+        let mut segments = self.segments();
+        if !segments
+            .last()
+            .is_some_and(|last| Arc::ptr_eq(last, segment))
+        {
+            segments.push(Arc::clone(segment));
+        }
+    }
+
+    /// The segments with index entries that are only in memory.
+    pub(crate) fn with_unwritten_indexes(&self) -> Vec<Arc<Segment>> {
+        let segments = self.segments();
+        let unwritten = segments.iter().filter(|s| s.has_unwritten_indexes());
+        unwritten.cloned().collect()
     }
 
     /// Removes segments that will be deleted. They need no sync.
@@ -115,7 +128,9 @@ impl Unflushed {
         }
         self.snapshots.sync(env, upto)?;
         // A truncation may have made one of these segments the active one again, with new records.
-        let is_left = |segment: &Arc<Segment>| !is_due(segment) || !segment.is_synced();
+        let is_left = |segment: &Arc<Segment>| {
+            !is_due(segment) || segment.has_unwritten_indexes() || !segment.is_synced()
+        };
         self.segments().retain(is_left);
         Ok(())
     }

@@ -47,7 +47,7 @@ impl Segment {
         }
         let bytes = read_batch(&*self.log_file()?, batch)?;
         let batch = Batch::parse(bytes.into()).map_err(scan::invalid)?;
-        let first = batch.records(Limits::default()).next();
+        let first = batch.scan(Limits::default()).next();
         Ok(matches!(first, Some(Ok(record)) if record.offset == offset))
     }
 }

@@ -229,11 +229,19 @@ impl OffsetIndex {
     /// Removes the entries of batches that end at or after `relative_offset`, also from the file. A reader that still
     /// uses such an entry finds no batch there.
     pub(crate) fn truncate(&self, relative_offset: u32, file: &dyn File) -> io::Result<()> {
-        self.write(file)?;
+        let (written, count) = (self.written.load(Ordering::Relaxed), self.count());
+        // The entries in memory are not written first, because the disk may be full.
+        let is_kept = |index: &u32| self.in_ring(*index).relative_offset < relative_offset;
+        if let Some(last) = (written..count).rev().find(is_kept) {
+            let (ring_from, _) = self.newest();
+            self.ring_from.store(ring_from, Ordering::Release);
+            self.count.store(last + 1, Ordering::Release);
+            return file.set_len(u64::from(written) * OFFSET_ENTRY_BYTES as u64);
+        }
         let below = |bytes: &[u8; OFFSET_ENTRY_BYTES]| {
             OffsetEntry::from_bytes(bytes).relative_offset < relative_offset
         };
-        let kept = search::partition_point(file, self.count(), below)?;
+        let kept = search::partition_point(file, written, below)?;
         self.reset_to(kept, file)
     }
 

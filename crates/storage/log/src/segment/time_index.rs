@@ -211,7 +211,13 @@ impl TimeIndex {
 
     /// Removes the entries of batches that end at or after `relative_offset`.
     pub(crate) fn truncate(&mut self, relative_offset: u32, file: &dyn File) -> io::Result<()> {
-        self.write(file)?;
+        // The entries in memory are not written first, because the disk may be full.
+        self.unwritten
+            .retain(|entry| entry.relative_offset < relative_offset);
+        if let Some(last) = self.unwritten.last().copied() {
+            (self.last, self.largest) = (Some(Some(last)), Some(Some(last)));
+            return file.set_len(u64::from(self.written) * TIME_ENTRY_BYTES as u64);
+        }
         let below = |bytes: &[u8; TIME_ENTRY_BYTES]| {
             TimeEntry::from_bytes(bytes).relative_offset < relative_offset
         };

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use milena_base::{Offset, Timestamp, reached};
 
+use crate::log::unless_full;
 use crate::names::FileKind;
 use crate::options::LogOptions;
 use crate::segment::offset_index::{OffsetEntry, OffsetIndex};
@@ -205,6 +206,10 @@ impl Segment {
         Ok(())
     }
 
+    pub(crate) fn has_unwritten_indexes(&self) -> bool {
+        self.offsets.has_unwritten() || self.times().has_unwritten()
+    }
+
     /// Writes the index entries that are only in memory.
     pub(crate) fn write_indexes(&self) -> io::Result<()> {
         if self.offsets.has_unwritten() {
@@ -317,6 +322,8 @@ impl Segment {
     /// Checks the batches and rebuilds the indexes from them. The file is truncated after the last valid batch.
     /// Everything below `from` is durable, with its indexes. So the check begins shortly before `from`, and the index
     /// entries up to there stay. `visit` gets each valid batch.
+    ///
+    /// If the disk is full, the last entries stay in memory, and later batches get none. That only slows searches.
     pub(crate) fn recover(
         &self,
         from: Offset,
@@ -348,7 +355,7 @@ impl Segment {
                 timestamp: batch.max_timestamp,
                 relative_offset,
             });
-            let is_new = batch.last_offset >= from;
+            let is_new = batch.last_offset >= from && !self.offsets.needs_room();
             if is_new && batch.position - indexed_at > index_interval_bytes {
                 self.offsets.append(OffsetEntry {
                     relative_offset,
@@ -356,9 +363,8 @@ impl Segment {
                 });
                 times.append_largest();
                 indexed_at = batch.position;
-                if self.offsets.needs_room() {
-                    self.offsets.write(&*self.offsets_file()?)?;
-                    times.write(&*self.times_file()?)?;
+                if self.offsets.needs_room() && unless_full(times.write(&*self.times_file()?))? {
+                    unless_full(self.offsets.write(&*self.offsets_file()?))?;
                 }
             }
             next = batch.last_offset + 1;
@@ -373,7 +379,7 @@ impl Segment {
         if u64::from(end) < length {
             file.set_len(u64::from(end))?;
         }
-        self.seal()?;
+        unless_full(self.seal())?;
         self.note_indexes_written();
         Ok(Recovered {
             checked: length - u64::from(start.position),

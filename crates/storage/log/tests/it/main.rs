@@ -3,6 +3,7 @@
 mod basics;
 mod cleaning;
 mod copies;
+mod deferred;
 mod faults;
 mod files;
 mod gaps;

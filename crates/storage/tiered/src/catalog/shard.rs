@@ -9,6 +9,9 @@ use super::record::{MetadataRecord, RecordError, SegmentUpdate};
 use super::remote_log::{Entry, RemoteLog};
 use crate::{SegmentMetadata, SegmentState};
 
+/// A larger record is skipped without being decompressed into memory.
+const RECORD_BYTES_MAX: usize = 16 << 20;
+
 /// How far a partition of the metadata topic has been replayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Position {
@@ -135,12 +138,14 @@ impl Shard {
             return Ok(());
         }
         batch.check_crc()?;
-        for record in batch.records(Limits::default()) {
-            let record = record?;
+        let mut scan = batch.scan(Limits::default());
+        while let Some((record, contents)) = scan.next_within(RECORD_BYTES_MAX).transpose()? {
             if header.is_control() || record.offset < self.position.next {
                 continue;
             }
-            let value = record.value.ok_or(RecordError::Invalid("it has no value"));
+            let contents = contents.ok_or(RecordError::Invalid("it is too large"));
+            let value =
+                contents.and_then(|it| it.value.ok_or(RecordError::Invalid("it has no value")));
             match value.and_then(|value| MetadataRecord::decode(&value)) {
                 Ok(record) => {
                     self.apply(&record);

@@ -411,7 +411,7 @@ fn first_record(
             continue;
         }
         let epoch = batch.header().leader_epoch();
-        for record in batch.records(Limits::default()) {
+        for record in batch.scan(Limits::default()) {
             let record = record.map_err(|error| Invalid(error.to_string()))?;
             if record.offset >= from && record.timestamp >= timestamp {
                 return Ok(Some(FoundOffset {
