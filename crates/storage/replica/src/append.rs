@@ -103,6 +103,7 @@ impl Partition {
             log,
             role,
             verifying,
+            rejected,
             ..
         } = &mut *inner;
         let (Some(log), Role::Leader(leader)) = (log, role) else {
@@ -111,6 +112,11 @@ impl Partition {
         if epoch.is_some_and(|epoch| epoch != leader.epoch) {
             return Err(refused(ErrorCode::NotLeaderOrFollower));
         }
+        let (header, bytes) = (*batch.header(), batch.len());
+        if origin == AppendOrigin::Client {
+            rejected.check(&header, leader.epoch, now.mono)?;
+        }
+        let mut reject = |code| rejected.insert(&header, leader.epoch, code, now.mono);
         if all && !leader.has_enough_in_sync(min_insync) {
             reached("too few replicas are in sync for an append");
             let (have, want) = (leader.isr.len(), leader.min_isr(min_insync));
@@ -118,11 +124,15 @@ impl Partition {
                 "{have} replicas of {} are in sync, but {want} are required",
                 self.name
             );
+            reject(ErrorCode::NotEnoughReplicas);
             return Err(AppendRefused::Refused(ErrorCode::NotEnoughReplicas, why));
         }
-        let (header, bytes) = (*batch.header(), batch.len());
         verify::check(log, verifying, &header, &txn_check)?;
-        let done = log.append_as_leader(batch, leader.epoch, origin, now)?;
+        let done = log.append_as_leader(batch, leader.epoch, origin, now);
+        if matches!(done, Err(AppendError::Fault(_))) {
+            reject(ErrorCode::KafkaStorageError);
+        }
+        let done = done?;
         if header.is_transactional() {
             verifying.end(&header, origin);
         }

@@ -23,6 +23,7 @@ mod insync;
 mod lookup;
 mod partition;
 mod read;
+mod rejected;
 mod role;
 mod verify;
 

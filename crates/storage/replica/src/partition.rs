@@ -10,6 +10,7 @@ use milena_base::{
 };
 use milena_log::{Log, LogReader};
 
+use crate::rejected::RejectedBatches;
 use crate::role::{Assignment, Follower, Leader, Role};
 use crate::verify::PendingVerifications;
 
@@ -82,6 +83,7 @@ pub(crate) struct Inner {
     pub role: Role,
     pub min_insync: i32,
     pub verifying: PendingVerifications,
+    pub rejected: RejectedBatches,
 }
 
 /// One replica of a partition. See the crate documentation.
@@ -125,6 +127,7 @@ impl Partition {
                 role: Role::Offline,
                 min_insync: 1,
                 verifying: PendingVerifications::default(),
+                rejected: RejectedBatches::default(),
             }),
         }
     }

@@ -6,6 +6,7 @@ mod durable;
 mod fetching;
 mod machine;
 mod publication;
+mod rejected;
 mod replicas;
 mod stable;
 mod tiered;

@@ -1,0 +1,92 @@
+//! Keeps an idempotent producer's batches in order after a retriable error.
+//!
+//! For example, a producer has the batches A and B in flight. A is rejected because the disk is full, and then there is
+//! space again.
+//! - If the log has no state of this producer yet, B may begin with any sequence number, so it would be appended. The
+//!   retry of A would then be out of order, which is fatal in librdkafka.
+//! - Otherwise B would be out of order. librdkafka would begin a new producer epoch, in which the broker cannot
+//!   recognize the retries of batches that it has already appended, in any partition.
+//!
+//! So B gets the same error as A, until A is sent again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use milena_base::{Epoch, ErrorCode, Instant, reached};
+use milena_records::BatchHeader;
+
+use crate::AppendRefused;
+
+/// Batches in flight arrive within this time, which is the default `request.timeout.ms`. A later one shows that the
+/// producer has abandoned the rejected batch.
+const EXPIRY: Duration = Duration::from_secs(30);
+/// The number of producers that are tracked in a partition.
+const PRODUCERS_MAX: usize = 1000;
+
+#[derive(Debug)]
+struct Rejection {
+    leader_epoch: Epoch,
+    producer_epoch: i16,
+    sequence: i32,
+    code: ErrorCode,
+    until: Instant,
+}
+
+/// The last rejected batch of each producer.
+#[derive(Debug, Default)]
+pub(crate) struct RejectedBatches(BTreeMap<i64, Rejection>);
+
+impl RejectedBatches {
+    /// Fails if the batch follows a rejected one.
+    pub(crate) fn check(
+        &mut self,
+        header: &BatchHeader,
+        leader_epoch: Epoch,
+        now: Instant,
+    ) -> Result<(), AppendRefused> {
+        let id = header.producer_id();
+        let Some(earlier) = self.0.get(&id) else {
+            return Ok(());
+        };
+        // Sequence numbers continue at 0 after the largest int32.
+        let distance = header.base_sequence().wrapping_sub(earlier.sequence) & i32::MAX;
+        let is_current = earlier.leader_epoch == leader_epoch
+            && earlier.producer_epoch == header.producer_epoch()
+            && now < earlier.until;
+        if !is_current || distance == 0 {
+            self.0.remove(&id);
+        } else if distance <= i32::MAX / 2 {
+            reached("a batch follows one that was rejected");
+            let reason = format!("the batch with sequence {} was rejected", earlier.sequence);
+            return Err(AppendRefused::Refused(earlier.code, reason));
+        }
+        Ok(())
+    }
+
+    /// Records that a batch was rejected with a retriable error.
+    pub(crate) fn insert(
+        &mut self,
+        header: &BatchHeader,
+        leader_epoch: Epoch,
+        code: ErrorCode,
+        now: Instant,
+    ) {
+        // Coordinators and transaction markers use no sequence numbers.
+        if !header.has_producer_id() || header.base_sequence() < 0 {
+            return;
+        }
+        if self.0.len() >= PRODUCERS_MAX {
+            self.0.retain(|_, rejection| now < rejection.until);
+        }
+        if self.0.len() < PRODUCERS_MAX {
+            let rejection = Rejection {
+                leader_epoch,
+                producer_epoch: header.producer_epoch(),
+                sequence: header.base_sequence(),
+                code,
+                until: now + EXPIRY,
+            };
+            self.0.insert(header.producer_id(), rejection);
+        }
+    }
+}

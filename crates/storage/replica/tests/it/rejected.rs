@@ -1,0 +1,94 @@
+//! The batches that an idempotent producer has in flight when an earlier one is rejected.
+
+use std::io::ErrorKind;
+
+use milena_base::{BrokerId, Epoch, ErrorCode, Now};
+use milena_disk::{Op, SimDisk};
+use milena_log::{AppendOrigin, LogOptions};
+use milena_replica::{AppendRefused, Assignment, Partition};
+
+use crate::machine::{partition_on, records};
+
+const FULL: Result<i64, ErrorCode> = Err(ErrorCode::KafkaStorageError);
+
+fn leading(disk: &SimDisk, options: LogOptions) -> Partition {
+    let partition = partition_on(disk, options);
+    let assignment = Assignment {
+        leader: BrokerId(1),
+        leader_epoch: Epoch(0),
+        partition_epoch: 0,
+        replicas: vec![BrokerId(1), BrokerId(2)],
+        isr: vec![BrokerId(1)],
+        recovering: false,
+    };
+    partition.lead(&assignment, Now::from_millis(0, 0));
+    partition
+}
+
+/// Appends two records at a time in seconds, and returns the offset of the first.
+fn send(partition: &Partition, epoch: i16, sequence: i32, seconds: u64) -> Result<i64, ErrorCode> {
+    let batch = records(2, 1_000).producer(7, epoch, sequence).build();
+    let now = Now::from_millis(seconds * 1000, 1_000);
+    match partition.append_as_leader(batch, true, AppendOrigin::Client, now) {
+        Ok(appended) => Ok(appended.first.0),
+        Err(AppendRefused::Refused(code, _)) => Err(code),
+        Err(AppendRefused::Fault(_)) => FULL,
+    }
+}
+
+#[test]
+fn no_batch_overtakes_one_that_did_not_fit() {
+    let disk = SimDisk::new(1);
+    let partition = leading(&disk, LogOptions::default());
+    // The log has no state of the producer in the first round.
+    for first in [0, 4] {
+        disk.fail(Op::Write, ".log", ErrorKind::StorageFull, 1);
+        assert_eq!(send(&partition, 0, first, 0), FULL);
+        assert_eq!(send(&partition, 0, first + 2, 0), FULL);
+        assert_eq!(send(&partition, 0, first, 1), Ok(first.into()));
+        assert_eq!(send(&partition, 0, first + 2, 1), Ok(i64::from(first) + 2));
+    }
+}
+
+#[test]
+fn no_batch_overtakes_one_that_lacked_replicas() {
+    let partition = leading(&SimDisk::new(1), LogOptions::default());
+    partition.set_min_insync(2);
+    assert_eq!(send(&partition, 0, 0, 0), Err(ErrorCode::NotEnoughReplicas));
+    partition.set_min_insync(1);
+    assert_eq!(send(&partition, 0, 2, 0), Err(ErrorCode::NotEnoughReplicas));
+    assert_eq!(send(&partition, 0, 0, 0), Ok(0));
+}
+
+#[test]
+fn an_abandoned_batch_does_not_block_its_producer() {
+    let disk = SimDisk::new(1);
+    let partition = leading(&disk, LogOptions::default());
+    assert_eq!(send(&partition, 0, 0, 0), Ok(0));
+    disk.fail(Op::Write, ".log", ErrorKind::StorageFull, 2);
+    assert_eq!(send(&partition, 0, 2, 0), FULL);
+    assert_eq!(send(&partition, 0, 0, 0), Ok(0), "a duplicate");
+    let out_of_order = Err(ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(send(&partition, 0, 4, 30), out_of_order);
+    assert_eq!(send(&partition, 1, 0, 30), FULL);
+    assert_eq!(send(&partition, 2, 0, 30), Ok(2));
+    assert_eq!(send(&partition, 2, 2, 30), Ok(4));
+}
+
+#[test]
+fn an_appended_batch_is_acknowledged_without_space_for_its_indexes_and_epochs() {
+    let disk = SimDisk::new(1);
+    let options = LogOptions {
+        flush_messages: 1,
+        index_interval_bytes: 1,
+        ..LogOptions::default()
+    };
+    let partition = leading(&disk, options);
+    for file in ["index", "leader-epoch-checkpoint"] {
+        disk.fail(Op::Write, file, ErrorKind::StorageFull, u32::MAX);
+    }
+    for sequence in [0, 2, 4] {
+        assert_eq!(send(&partition, 0, sequence, 0), Ok(sequence.into()));
+    }
+    assert_eq!(partition.high_watermark().0, 6);
+}
