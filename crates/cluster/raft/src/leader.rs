@@ -83,6 +83,14 @@ pub(crate) struct Leader {
     pub change: Option<VoterChange>,
 }
 
+fn check_quorum_timeout(fetch_timeout: Duration) -> Duration {
+    if planted(Plant::Kafka15489) {
+        Duration::from_secs(1 << 30)
+    } else {
+        fetch_timeout * 3 / 2
+    }
+}
+
 impl Leader {
     pub fn new(
         local: ReplicaKey,
@@ -97,11 +105,7 @@ impl Leader {
             state.acknowledged = voter.is(local);
             (voter.key.id, state)
         });
-        let check_quorum_timeout = if planted(Plant::Kafka15489) {
-            Duration::from_secs(1 << 30)
-        } else {
-            fetch_timeout * 3 / 2
-        };
+        let check_quorum_timeout = check_quorum_timeout(fetch_timeout);
         Leader {
             local,
             epoch,
@@ -119,6 +123,12 @@ impl Leader {
             reported: BTreeMap::new(),
             change: None,
         }
+    }
+
+    /// Changes the timeouts that begin from now on.
+    pub fn set_fetch_timeout(&mut self, fetch_timeout: Duration) {
+        self.check_quorum_timeout = check_quorum_timeout(fetch_timeout);
+        self.begin_quorum_timeout = fetch_timeout / 2;
     }
 
     fn state_mut(&mut self, replica: ReplicaKey) -> &mut ReplicaState {

@@ -47,6 +47,11 @@ impl Peers {
         }
     }
 
+    /// Sets the timeout of later requests.
+    pub fn set_request_timeout(&mut self, timeout: Duration) {
+        self.request_timeout = timeout;
+    }
+
     /// Whether a request can be sent to this peer now.
     pub fn is_ready(&self, id: BrokerId, now: Instant) -> bool {
         self.busy_until(id).is_none_or(|until| until <= now)

@@ -78,6 +78,7 @@ pub(crate) struct Follower {
     pub given_up_until: Option<Instant>,
     /// Whether the leader has responded to a fetch.
     pub has_fetched: bool,
+    pub has_leader_resigned: bool,
     /// When a voter next reports to the leader, and when an observer next asks to become a voter.
     pub update_at: Instant,
     /// Whether the leader has this voter's report. It matters in `kraft.version` 0, where no record holds it.

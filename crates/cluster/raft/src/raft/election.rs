@@ -122,6 +122,11 @@ impl Raft {
         if self.stopping {
             return Ok(false);
         }
+        if !pre_vote && expired && role.back_off_until.is_none() {
+            self.on_timeout(now.mono);
+            self.back_off(now.mono);
+            return Ok(false);
+        }
         if pre_vote && (role.is_lost(voters) || expired) {
             self.give_up_pre_vote(now, out)?;
             return Ok(true);
@@ -132,7 +137,7 @@ impl Raft {
                 return Ok(true);
             }
             Some(_) => return Ok(false),
-            None if !pre_vote && (role.is_lost(voters) || expired) => self.back_off(now.mono),
+            None if !pre_vote && role.is_lost(voters) => self.back_off(now.mono),
             None => self.send_votes(pre_vote, now, out),
         }
         Ok(false)
@@ -241,7 +246,7 @@ impl Raft {
             self.epoch,
             self.log.end_offset(),
             voters,
-            self.config.fetch_timeout,
+            self.scaled(self.config.fetch_timeout),
             now.mono,
         );
         self.high_watermark = None;

@@ -189,6 +189,7 @@ impl Raft {
             role.fetch_at = now.mono + pause;
             // The leader has resigned, so this replica can grant pre-votes.
             role.has_fetched = false;
+            role.has_leader_resigned = true;
         }
         Ok(self.end_answer(ErrorCode::None))
     }

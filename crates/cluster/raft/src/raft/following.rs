@@ -25,9 +25,10 @@ impl Raft {
         Role::Follower(Follower {
             leader,
             voted,
-            fetch_at: now + self.config.fetch_timeout,
+            fetch_at: now + self.scaled(self.config.fetch_timeout),
             given_up_until: None,
             has_fetched: false,
+            has_leader_resigned: false,
             update_at: now + self.config.fetch_timeout,
             has_updated: false,
             unflushed: self.flush_asked,
@@ -158,7 +159,7 @@ impl Raft {
     }
 
     pub(super) fn leader_answered(&mut self, now: Now) {
-        let fetch_at = now.mono + self.config.fetch_timeout;
+        let fetch_at = now.mono + self.scaled(self.config.fetch_timeout);
         if let Role::Follower(role) = &mut self.role {
             role.fetch_at = fetch_at;
             role.given_up_until = None;

@@ -1,6 +1,7 @@
 //! One replica of the quorum: its state, the entry point for events, and role transitions.
 
 mod answers;
+mod backoff;
 mod changing;
 mod describe;
 mod divergence;
@@ -30,6 +31,7 @@ use crate::role::{Resigned, Role, Unattached};
 use crate::snapshot::SnapshotBuilder;
 use crate::voters::{ReplicaKey, VoterSet};
 
+use backoff::TimeoutBackoff;
 use leading::ParkedFetch;
 pub use superseded::RECOVERY_EPOCH_STEP;
 
@@ -87,6 +89,7 @@ pub struct Raft {
     persisted: Option<QuorumState>,
     announced: Option<LeaderAndEpoch>,
     peers: Peers,
+    backoff: TimeoutBackoff,
     parked: Vec<ParkedFetch>,
     prng: Prng,
     flush_asked: bool,
@@ -135,6 +138,7 @@ impl Raft {
             persisted: stored.clone(),
             announced: None,
             peers,
+            backoff: TimeoutBackoff::default(),
             parked: Vec::new(),
             prng: seed,
             // After a process crash, the log may be only in the page cache, so it must be flushed first.

@@ -81,6 +81,7 @@ impl Raft {
 
     /// Does everything that is due now.
     pub(super) fn poll(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
+        self.end_backoff_if_stable(now.mono);
         for _ in 0..TRANSITIONS_MAX {
             if self.stopped || !self.poll_once(now, out)? {
                 break;
@@ -132,6 +133,10 @@ impl Raft {
         let leader = role.leader.clone();
         if self.may_become_candidate() {
             if gone && !self.stopping {
+                // A leader that resigned or exited did not time out.
+                if role.given_up_until.is_none() && !role.has_leader_resigned {
+                    self.on_timeout(now.mono);
+                }
                 self.become_prospective(Some(leader), now, out)?;
                 return Ok(true);
             }
@@ -176,6 +181,9 @@ impl Raft {
         }
         if gives_up || role.lost_quorum(now.mono) {
             let epoch = role.epoch;
+            if !gives_up {
+                self.on_timeout(now.mono);
+            }
             self.resign(epoch, now, out)?;
             return Ok(true);
         }
@@ -236,7 +244,7 @@ impl Raft {
 
     /// A random time between one and two election timeouts from now.
     pub(super) fn election_time(&mut self, now: Instant) -> Instant {
-        let timeout = self.config.election_timeout;
+        let timeout = self.scaled(self.config.election_timeout);
         now + timeout + self.random_below(timeout)
     }
 

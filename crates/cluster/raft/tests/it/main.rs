@@ -1,6 +1,7 @@
 mod beside_kafka;
 mod chaos;
 mod memory_log;
+mod overload;
 mod snapshots;
 mod superseded;
 mod transcripts;
