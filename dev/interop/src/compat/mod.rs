@@ -32,6 +32,11 @@ const DIFFERENCES: &str = "\
 | An empty log directory beside formatted ones | refuses to start | accepts a newly added directory, and refuses one that held partitions of the node |
 | Compaction converts message formats 0 and 1 to format 2 | writes leader epoch -1, on which its followers fail | writes leader epoch 0 |
 | A full disk | takes the log directory offline | rejects records until there is space; reads, deletions and metadata changes continue |
+| An idempotent producer's batch follows one that was rejected for lack of space or replicas | appends it if the partition has no state of the producer, which loses the rejected one | rejects it with the same error until the earlier batch is retried, for up to 30 s |
+| An LZ4 frame with a wrong content checksum or size | stores it, and librdkafka cannot read it | returns INVALID_RECORD |
+| A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
+| Several elections in a row end in a timeout | keeps the quorum's timeouts | doubles them from the third on, up to eight times their values, until none has expired for a minute |
+| A broker is not registered after `initial.broker.registration.timeout.ms` | stops | keeps trying while elections or the replay of metadata make progress |
 | A CreateTopics request larger than a metadata batch | the active controller resigns | returns POLICY_VIOLATION |
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |

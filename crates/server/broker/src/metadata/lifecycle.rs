@@ -19,6 +19,7 @@ use crate::events::mailbox::{Mailbox, Post};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, ToLifecycle};
+use crate::metadata::progress::{Progress, ReadProgress};
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
@@ -94,8 +95,13 @@ pub struct Lifecycle {
     met_former_self: bool,
     /// The incarnation id with which the broker is to register once more.
     next_incarnation: Option<Uuid>,
-    /// As in Kafka, the node halts if it is not registered by this time. Cleared by the first registration.
+    /// The node halts if it is not registered by this time. Progress postpones it, and the first registration clears it.
     register_until: Instant,
+    read_progress: ReadProgress,
+    /// The progress at the last check; `None` before the first event, because opening the metadata log takes time.
+    progress: Option<Progress>,
+    /// Whether a controller has rejected the registration.
+    is_rejected: bool,
     /// The node halts if it is not serving clients by this time.
     serve_until: Instant,
     /// When a stopping broker no longer waits for a heartbeat response.
@@ -108,12 +114,16 @@ impl Lifecycle {
         registration: Option<Registration>,
         controller: Option<ControllerRegistrationState>,
         published: Arc<AtomicI64>,
+        read_progress: ReadProgress,
         now: Now,
     ) -> Lifecycle {
         let registers = registration.as_ref();
         let until = |timeout: Option<Duration>| timeout.map_or(Instant::NEVER, |t| now.mono + t);
         Lifecycle {
             register_until: until(registers.map(|r| r.registration_timeout)),
+            read_progress,
+            progress: None,
+            is_rejected: false,
             serve_until: until(registers.map(|r| r.startup_time_max)),
             registration,
             controller,
@@ -143,6 +153,19 @@ impl Lifecycle {
 
     pub fn state(&self) -> LifecycleState {
         self.state
+    }
+
+    /// Restarts the registration timeout if the quorum has made progress.
+    fn check_progress(&mut self, now: Now) {
+        let is_waiting = self.register_until != Instant::NEVER;
+        let Some(registration) = self.registration.as_ref().filter(|_| is_waiting) else {
+            return;
+        };
+        let current = (self.read_progress)();
+        let earlier = self.progress.replace(current);
+        if earlier.is_none_or(|earlier| current.is_beyond(earlier, self.is_rejected)) {
+            self.register_until = now.mono + registration.registration_timeout;
+        }
     }
 
     fn register(&mut self, out: &mut Outbox) {
@@ -210,6 +233,7 @@ impl Lifecycle {
             return;
         }
         if answer.error_code != 0 {
+            self.is_rejected |= answer.error_code != ErrorCode::RequestTimedOut.code();
             if answer.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
                 self.meet_former_self();
             } else {
@@ -360,6 +384,7 @@ impl Mailbox for Lifecycle {
     type Event = LifecycleEvent;
 
     fn step(&mut self, event: LifecycleEvent, now: Now, out: &mut Outbox) {
+        self.check_progress(now);
         match event {
             LifecycleEvent::ControllerReady => {
                 self.register_controller(now, out);
@@ -428,6 +453,7 @@ impl Mailbox for Lifecycle {
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
+        self.check_progress(now);
         for (until, why) in [
             (
                 &mut self.register_until,
@@ -469,6 +495,9 @@ impl Mailbox for Lifecycle {
     }
 
     fn deadline(&self) -> Instant {
+        if self.progress.is_none() && self.register_until != Instant::NEVER {
+            return Instant::ZERO;
+        }
         self.next_beat
             .min(self.controller_again)
             .min(self.register_until)
@@ -509,6 +538,7 @@ mod tests {
             Some(registration),
             Some(controller),
             Arc::default(),
+            Box::new(Progress::default),
             Now::default(),
         )
     }
@@ -530,6 +560,40 @@ mod tests {
         assert!(!out.posts.iter().any(|post| matches!(post, Post::Halt(_))));
         life.tick(Now::from_millis(60_000, 0), &mut out);
         assert!(out.posts.iter().any(|post| matches!(post, Post::Halt(_))));
+    }
+
+    /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
+    fn halts_at(code: ErrorCode, progress: fn(i64) -> Progress) -> Option<i64> {
+        let (mut life, second) = (lifecycle(), Arc::new(AtomicI64::new(0)));
+        let clock = second.clone();
+        life.read_progress = Box::new(move || progress(clock.load(Ordering::Relaxed)));
+        (0..600).find(|at| {
+            second.store(*at, Ordering::Relaxed);
+            let (mut out, now) = (Outbox::default(), Now::from_millis(*at as u64 * 1000, 0));
+            life.step(refused(code), now, &mut out);
+            life.tick(now, &mut out);
+            out.posts.iter().any(|post| matches!(post, Post::Halt(_)))
+        })
+    }
+
+    #[test]
+    fn a_broker_that_makes_progress_does_not_give_up() {
+        let electing = |second: i64| Progress {
+            epoch: second.min(100) / 20,
+            ..Progress::default()
+        };
+        let replaying = |second: i64| Progress {
+            epoch: 1,
+            metadata: [0, 0, second],
+        };
+        let (timeout, duplicate) = (
+            ErrorCode::RequestTimedOut,
+            ErrorCode::DuplicateBrokerRegistration,
+        );
+        assert_eq!(halts_at(timeout, electing), Some(160));
+        assert_eq!(halts_at(duplicate, electing), Some(160));
+        assert_eq!(halts_at(timeout, replaying), None);
+        assert_eq!(halts_at(duplicate, replaying), Some(60));
     }
 
     /// The incarnation id and previous broker epoch of the last registration sent.

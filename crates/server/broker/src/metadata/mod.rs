@@ -5,6 +5,7 @@ pub(crate) mod controller_registration;
 pub(crate) mod lifecycle;
 pub(crate) mod log_ends;
 pub(crate) mod probes;
+pub(crate) mod progress;
 pub(crate) mod publisher;
 pub(crate) mod quorum;
 pub(crate) mod raft_calls;

@@ -235,7 +235,12 @@ impl Publisher {
         } else {
             DirectoryKind::Deleted
         };
+        let is_unopened =
+            self.unopened.contains(id) || self.broker.partitions.lies_in(id).is_some();
         let Some(hosted) = self.broker.partitions.unhost(id) else {
+            if is_unopened {
+                self.retire_unopened(id, name, kind, now, out);
+            }
             return;
         };
         let begun = self.broker.partitions.begin_in(&hosted);

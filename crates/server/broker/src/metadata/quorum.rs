@@ -169,7 +169,7 @@ impl Quorum {
                     correlation,
                     request,
                 } => {
-                    let deadline = now.mono + self.broker.view.settings.quorum_request_timeout;
+                    let deadline = now.mono + self.raft.request_timeout();
                     let controllers = self.broker.view.controllers();
                     self.calls
                         .send(to, correlation, request, deadline, &controllers, out);

@@ -76,6 +76,7 @@ fn row(hosted: &Arc<Hosted>) -> Option<Row> {
         first_segment_base: log.first_segment_base(),
         recovery_point: log.recovered_from(),
         is_tiered: log.options().tiering.is_some(),
+        is_complete: false,
     })?;
     Some(Row {
         hosted: hosted.clone(),
@@ -93,11 +94,9 @@ fn future_row(hosted: &Arc<Hosted>, future: &FutureReplica) -> Row {
         end: Closed {
             log_start: reader.log_start(),
             first_segment_base: reader.segment_base_of(Offset::ZERO),
-            // Like `Log::recovered_from`, but without the log's lock, so the whole active segment will be verified.
-            recovery_point: reader
-                .recovery_point()
-                .min(reader.segment_base_of(Offset::MAX)),
+            recovery_point: reader.recovered_from(),
             is_tiered: hosted.partition.reader().is_tiered(),
+            is_complete: false,
         },
         high_watermark: hosted.partition.high_watermark().min(reader.log_end()),
     }

@@ -5,6 +5,7 @@
 //! of their file system. If there are only a few segments, or the file system's sync is unreliable, they are synced
 //! individually.
 
+use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 
 use milena_base::{Now, Offset, Plant, planted, reached};
@@ -38,7 +39,7 @@ impl Open {
     }
 
     fn close(self, now: Now) -> Result<Row, Fault> {
-        let end = self.log.close_cleanly(now)?;
+        let end = self.log.close(now)?;
         Ok(Open::row(self.hosted, self.dir, self.high_watermark, end))
     }
 
@@ -48,6 +49,22 @@ impl Open {
         let row = Open::row(self.hosted, self.dir, self.high_watermark, end);
         Ok((unsynced, row))
     }
+}
+
+/// Fails if the next start has to rebuild files that did not fit on the disk.
+fn check_complete(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+    let incomplete = rows.iter().filter(|row| !row.end.is_complete).count();
+    if incomplete == 0 {
+        return Ok(());
+    }
+    let reason = format!(
+        "no space for the indexes and snapshots of {incomplete} logs; their records are on the disk, and the next \
+         start rebuilds the rest"
+    );
+    Err(Fault::new(
+        dir.path(),
+        Error::new(ErrorKind::StorageFull, reason),
+    ))
 }
 
 impl Partitions {
@@ -85,7 +102,10 @@ impl Partitions {
             if dir.is_offline() || unopened.contains(&index) {
                 continue;
             }
-            let written = closed.and_then(|rows| write_checkpoints(&dir.log_dir, &rows));
+            let written = closed.and_then(|rows| {
+                write_checkpoints(&dir.log_dir, &rows)?;
+                check_complete(&dir.log_dir, &rows)
+            });
             self.mark(dir, written);
         }
     }

@@ -79,6 +79,11 @@ impl Dir {
         }
     }
 
+    /// Whether records are rejected for lack of space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.reserve.is_full()
+    }
+
     pub fn is_offline(&self) -> bool {
         self.offline.load(Ordering::Acquire)
     }
@@ -366,6 +371,18 @@ impl Partitions {
         if !self.dirs.any_online() {
             let why = "every log directory has failed".to_owned();
             out.post(Post::Halt(why));
+        }
+    }
+
+    /// Adapts the reserves to the number of partitions, and restores them if space was freed.
+    pub(crate) fn maintain_reserves(&self) {
+        let hosted = self.hosted.read().expect("no panic while held").len();
+        let partitions = hosted + self.unopened.len();
+        for dir in self.dirs.all() {
+            if !dir.is_offline() && !dir.pace.is_silent() {
+                let _begun = dir.pace.begin();
+                dir.reserve.resize_for(partitions);
+            }
         }
     }
 

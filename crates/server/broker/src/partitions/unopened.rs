@@ -56,6 +56,10 @@ impl UnopenedLogs {
         self.are_any.store(!slots.is_empty(), Ordering::Release);
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.slots.read().expect("no panic while held").len()
+    }
+
     pub(crate) fn all(&self) -> Vec<TopicIdPartition> {
         let slots = self.slots.read().expect("no panic while held");
         slots.keys().copied().collect()
@@ -161,6 +165,19 @@ impl Partitions {
         let rules = topic_rules::rules(settings, id.partition, self.view.node());
         let traffic = self.view.counts.topics.of(&name.topic, name.partition);
         Hosted::new(partition, rules, dir, cleaned_to, traffic)
+    }
+
+    /// The log directory that holds a partition whose log could not be opened, if its `partition.metadata` proves that
+    /// it belongs to this topic.
+    pub(crate) fn find_on_disk(
+        &self,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+    ) -> Option<usize> {
+        self.dirs.all().iter().position(|dir| {
+            let is_usable = !dir.is_offline() && !dir.pace.is_silent();
+            is_usable && dir.log_dir.topic_id_of(name) == Some(id.topic_id)
+        })
     }
 
     /// The log directory of a partition that this broker holds.

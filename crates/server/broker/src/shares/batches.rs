@@ -14,6 +14,8 @@ const WINDOW_BYTES: usize = 8 * 1024;
 
 /// The record header that holds the earliest time of delivery.
 const NOT_BEFORE: &str = "not-before";
+/// A longer value of that header is ignored.
+const NOT_BEFORE_BYTES_MAX: usize = 1024;
 
 /// The complete batches of a slice.
 pub(super) struct Scanned {
@@ -92,7 +94,7 @@ pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
     };
     let bytes = partition.read(wanted).ok()?.slice?.read().ok()?;
     let batch = batches(bytes.into()).next()?.ok()?;
-    let mut records = batch.records(Limits::default()).map_while(Result::ok);
+    let mut records = batch.scan(Limits::default()).map_while(Result::ok);
     let record = records.find(|record| record.offset.0 >= offset)?;
     Some(record.timestamp)
 }
@@ -109,11 +111,12 @@ pub(super) fn not_before(slice: &FileSlice, scanned: &Scanned, from: i64) -> Vec
     let visible = visible.filter(|(_, known)| !known.is_hidden);
     let mut asked = Vec::new();
     for batch in visible.map_while(|(batch, _)| batch.ok()) {
-        for record in batch.records(Limits::default()).map_while(Result::ok) {
-            let mut headers = record.headers.iter();
-            let header = headers.find(|header| header.key == NOT_BEFORE.as_bytes());
-            let value = header.and_then(|header| header.value.as_ref());
-            let value = value.and_then(|value| std::str::from_utf8(value).ok());
+        let mut scan = batch.scan(Limits::default());
+        let name = NOT_BEFORE.as_bytes();
+        while let Some(Ok((record, value))) = scan.next_with_header(name, NOT_BEFORE_BYTES_MAX) {
+            let value = value
+                .as_deref()
+                .and_then(|value| std::str::from_utf8(value).ok());
             let at = value.and_then(|text| text.trim().parse().ok());
             asked.extend(
                 at.filter(|_| record.offset.0 >= from)

@@ -40,10 +40,11 @@ use crate::events::reply::Outbox;
 use crate::events::shards::Sharded;
 use crate::metadata::controller_registration::ControllerRegistrationState;
 use crate::metadata::lifecycle::{Lifecycle, Registration};
+use crate::metadata::progress::Progress;
 use crate::metadata::publisher::Publisher;
 use crate::metadata::quorum::{Quorum, QuorumParts};
 use crate::partitions::dirs::Dirs;
-use crate::partitions::reserve::ReservingDisk;
+use crate::partitions::reserve::{ReserveSize, ReservingDisk};
 use crate::view::View;
 use crate::view::peer_logins::{PeerLogins, derived};
 use crate::view::settings::ListenerKind;
@@ -212,14 +213,18 @@ fn own_dirs_with_reserves(
 ) -> Result<(Arc<ReservingDisk>, Owned), StartError> {
     let mut paths = config.log_dirs().to_vec();
     paths.push(config.metadata_log_dir().to_path_buf());
-    let bytes = config.long("log.dir.reserve.bytes").max(0) as u64;
-    let reserving = Arc::new(ReservingDisk::new(disk, &paths, bytes));
+    let size = ReserveSize {
+        bytes: config.long("log.dir.reserve.bytes").max(0) as u64,
+        grows: !config.is_set("log.dir.reserve.bytes"),
+    };
+    let reserving = Arc::new(ReservingDisk::new(disk, &paths, size));
     let disk: Arc<dyn Disk> = reserving.clone();
     let owned = own_dirs(config, &disk, prng, now)?;
     let dirs = owned.dirs.iter().map(|(_, dir)| dir);
+    let partitions = dirs.clone().map(|dir| dir.partitions_loaded()).sum();
     for dir in dirs.chain(&owned.metadata_only) {
         if !dir.is_failed() {
-            reserving.take(dir.path());
+            reserving.take(dir.path(), partitions);
         }
     }
     Ok((reserving, owned))
@@ -266,7 +271,6 @@ fn settings(
         peer_logins: Arc::new(peer_logins),
         forwarding: Arc::new(ForwardingKey::new(derived(&bound.random, FORWARDING_KEY))),
         remote_storage: bound.remote_storage.clone(),
-        quorum_request_timeout: config.millis("controller.quorum.request.timeout.ms"),
         broker_session_timeout: config.millis("broker.session.timeout.ms"),
         replica_fetch_backoff: config.millis("replica.fetch.backoff.ms"),
         replica_socket_timeout: config.millis("replica.socket.timeout.ms"),
@@ -430,10 +434,12 @@ fn lifecycle(
     now: Now,
 ) -> Lifecycle {
     let controller = controller_life(config, &broker.view, prng);
+    let view = broker.view.clone();
     Lifecycle::new(
         config.is_broker().then_some(registration),
         config.is_controller().then_some(controller),
         broker.view.published_cell(),
+        Box::new(move || Progress::of(&view.counts.quorum)),
         now,
     )
 }

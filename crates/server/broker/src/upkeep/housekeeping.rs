@@ -165,11 +165,14 @@ impl Housekeeper {
         }
     }
 
-    /// Flushes logs whose `flush.ms` has passed, and removes files whose delay has passed.
+    /// Flushes logs whose `flush.ms` has passed or that deferred writes on a full disk, and removes files whose delay has passed.
     fn flush_and_remove(&mut self, now: Now, out: &mut Outbox) {
         for (id, hosted) in self.broker.partitions.all_answering() {
             let begun = self.broker.partitions.begin_in(&hosted);
-            let work = hosted.partition.with_log(|log| flush_work(log, now));
+            let is_full = self.broker.partitions.dirs.get(hosted.dir()).is_full();
+            let work = hosted
+                .partition
+                .with_log(|log| flush_work(log, is_full, now));
             let Some((due, flush)) = work else { continue };
             for path in due {
                 // A directory that is missing had the name of one that was deleted later, and was removed with it.
@@ -189,6 +192,7 @@ impl Housekeeper {
     /// Writes `partition.metadata` into new logs, so that their first records need not wait for that.
     fn name_new_logs(&mut self, out: &mut Outbox) {
         self.schedule.new_logs = Instant::NEVER;
+        self.maintain_reserves();
         let mut by_dir: BTreeMap<usize, Vec<Arc<Hosted>>> = BTreeMap::new();
         for id in std::mem::take(&mut self.new_logs) {
             if let Some(hosted) = self.broker.partitions.hosted(id) {
@@ -215,6 +219,13 @@ impl Housekeeper {
             if let Err(fault) = self.broker.partitions.dirs.get(dir).log_dir.sync_names() {
                 self.broker.partitions.on_fault(fault, out);
             }
+        }
+    }
+
+    fn maintain_reserves(&self) {
+        // The number of partitions is unknown until the logs are loaded.
+        if self.broker.partitions.dirs.is_in_use() {
+            self.broker.partitions.maintain_reserves();
         }
     }
 
@@ -261,6 +272,9 @@ impl Housekeeper {
                 &dir.log_dir,
                 &rows(self.broker.partitions.all_hosted(), index),
             ) {
+                if fault.may_pass() {
+                    self.stale = [true; 4];
+                }
                 self.broker.partitions.on_fault(fault, out);
             }
         }
@@ -384,9 +398,13 @@ fn tell_retained(hosted: &Hosted, done: &Retained) {
     }
 }
 
-fn flush_work(log: &mut Log, now: Now) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
+fn flush_work(
+    log: &mut Log,
+    is_full: bool,
+    now: Now,
+) -> (Vec<PathBuf>, Result<Option<Flush>, Fault>) {
     let due = log.take_due_deletions(now.mono);
-    let flush = if log.is_flush_due_by_time(now.mono) {
+    let flush = if log.is_flush_due_by_time(now.mono) || log.has_deferred_writes() && !is_full {
         log.start_flush()
     } else {
         Ok(None)
@@ -450,6 +468,7 @@ impl Mailbox for Housekeeper {
         }
         if due(&mut self.schedule.flushes, s.flush_check_interval) {
             self.flush_and_remove(now, out);
+            self.maintain_reserves();
         }
         let checkpoints = [
             due(

@@ -54,8 +54,6 @@ pub struct Settings {
     pub forwarding: Arc<ForwardingKey>,
     /// The object store, if tiered storage is enabled.
     pub remote_storage: Option<Arc<RemoteStorage>>,
-    /// `controller.quorum.request.timeout.ms`.
-    pub quorum_request_timeout: Duration,
     /// `broker.session.timeout.ms`.
     pub broker_session_timeout: Duration,
     /// `replica.fetch.backoff.ms`.

@@ -17,6 +17,15 @@ const KEY: &str = "retention.on.full";
 const ROOM: u64 = 1024 * 1024;
 
 fn create(lone: &mut Lone, name: &'static str, configs: &[(&str, &str)]) -> i16 {
+    create_wide(lone, name, 1, configs)
+}
+
+fn create_wide(
+    lone: &mut Lone,
+    name: &'static str,
+    partitions: i32,
+    configs: &[(&str, &str)],
+) -> i16 {
     let small = [
         ("segment.bytes", "1048576"),
         ("internal.segment.bytes", "40000"),
@@ -27,7 +36,7 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&str, &str)]) -> i16 
     };
     let topic = CreatableTopic {
         name: name.into(),
-        num_partitions: 1,
+        num_partitions: partitions,
         replication_factor: 1,
         configs: small.iter().chain(configs).map(config).collect(),
         ..Default::default()
@@ -44,6 +53,10 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&str, &str)]) -> i16 
 
 /// Writes records of 10,000 bytes, and returns whether all were accepted.
 fn write(lone: &mut Lone, topic: &'static str, records: usize) -> bool {
+    write_to(lone, topic, 0, records)
+}
+
+fn write_to(lone: &mut Lone, topic: &'static str, index: i32, records: usize) -> bool {
     let on = lone.connect();
     let mut batch = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
@@ -60,7 +73,7 @@ fn write(lone: &mut Lone, topic: &'static str, records: usize) -> bool {
             topic_data: vec![produce_request::TopicProduceData {
                 name: topic.into(),
                 partition_data: vec![produce_request::PartitionProduceData {
-                    index: 0,
+                    index,
                     records: Some(Records::Bytes(batch.clone())),
                 }],
                 ..Default::default()
@@ -70,6 +83,17 @@ fn write(lone: &mut Lone, topic: &'static str, records: usize) -> bool {
         let answer = lone.ask(on, 12, &request);
         answer.responses[0].partition_responses[0].error_code == 0
     })
+}
+
+fn delete(lone: &mut Lone, topic: &'static str) {
+    let request = DeleteTopicsRequest {
+        topic_names: vec![topic.into()],
+        timeout_ms: 1_000,
+        ..Default::default()
+    };
+    let on = lone.connect();
+    assert_eq!(lone.ask(on, 5, &request).responses[0].error_code, 0);
+    lone.pass(100);
 }
 
 /// The log start offset.
@@ -208,6 +232,92 @@ fn segments_are_dropped_again_after_a_timeout_that_doubles() {
     assert_eq!(drops, [true, false, true]);
 }
 
+/// Each of these partitions needs several blocks for a clean stop, and the reserve has 32.
+const WIDE: i32 = 40;
+
+fn with_small_reserve(sim: &SimDisk) -> Lone {
+    let keys = "log.dir.reserve.bytes=131072\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=20000\n";
+    Lone::on(Arc::new(sim.clone()), Path::new("/data"), keys)
+}
+
+/// A node whose disk has no free byte, with a record in each partition of the topic `wide`.
+fn full_with_many_partitions(retention_ms: &str) -> (SimDisk, Lone) {
+    let sim = SimDisk::new(1);
+    let mut lone = with_small_reserve(&sim);
+    let retention = [("retention.ms", retention_ms)];
+    assert_eq!(create_wide(&mut lone, "wide", WIDE, &retention), 0);
+    assert_eq!(create(&mut lone, "fill", &[]), 0);
+    assert!((0..WIDE).all(|index| write_to(&mut lone, "wide", index, 1)));
+    assert!(write(&mut lone, "fill", 100));
+    let space = sim.space(Path::new("/data")).unwrap();
+    sim.set_quota(Some(space.total - space.free));
+    assert!(!write(&mut lone, "fill", 1));
+    (sim, lone)
+}
+
+/// The log start offset and the high watermark that all partitions of `wide` have.
+fn offsets_of_wide(lone: &Lone) -> (i64, i64) {
+    let all = lone.parts.broker.partitions.all_open();
+    let wide = all
+        .iter()
+        .filter(|(_, hosted)| hosted.partition.name.topic == "wide");
+    let offsets = wide.map(|(_, hosted)| hosted.partition.offsets());
+    let offsets: Vec<_> = offsets
+        .map(|at| (at.log_start.0, at.high_watermark.0))
+        .collect();
+    assert_eq!(offsets, [offsets[0]; WIDE as usize]);
+    offsets[0]
+}
+
+#[test]
+fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
+    let (sim, mut lone) = full_with_many_partitions("-1");
+    for is_stopped in [true, false, true] {
+        if is_stopped {
+            lone.parts.broker.partitions.close(lone.now);
+            assert!(!is_marked_clean(&sim, "/data"));
+        }
+        drop(lone);
+        // A stop makes the records durable, also without the marker.
+        sim.power_cut_losing_all();
+        lone = with_small_reserve(&sim);
+        assert_eq!(offsets_of_wide(&lone), (0, 1));
+        assert!(!write(&mut lone, "fill", 1));
+    }
+    delete(&mut lone, "fill");
+    lone.pass(2_000);
+    sim.set_quota(None);
+    assert!(write(&mut lone, "wide", 1));
+    lone.parts.broker.partitions.close(lone.now);
+    assert!(is_marked_clean(&sim, "/data"));
+}
+
+#[test]
+fn retention_frees_a_full_disk_with_many_partitions() {
+    let (_sim, mut lone) = full_with_many_partitions("1000");
+    lone.pass(30_000);
+    assert_eq!(offsets_of_wide(&lone), (1, 1));
+    delete(&mut lone, "fill");
+    lone.pass(2_000);
+    assert!(write(&mut lone, "wide", 1));
+}
+
+#[test]
+fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
+    let sim = SimDisk::new(1);
+    let mut lone = with_small_reserve(&sim);
+    assert_eq!(create(&mut lone, "t", &[]), 0);
+    assert!(write(&mut lone, "t", 1));
+    drop(lone);
+    sim.kill();
+    sim.fail(Op::SetLen, "/data/t-0", ErrorKind::StorageFull, u32::MAX);
+    let mut lone = with_small_reserve(&sim);
+    assert!(lone.parts.broker.partitions.all_open().is_empty());
+    delete(&mut lone, "t");
+    let names = sim.list(Path::new("/data")).unwrap();
+    assert!(!names.iter().any(|entry| entry.name.starts_with("t-0")));
+}
+
 /// A node with two log directories. The second one does not hold the metadata log.
 fn with_two_directories(sim: &SimDisk) -> Lone {
     let dirs = "log.dirs=/first,/second\n";
@@ -321,14 +431,7 @@ fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
         invalid
     );
 
-    let request = DeleteTopicsRequest {
-        topic_names: vec!["ring".into()],
-        timeout_ms: 1_000,
-        ..Default::default()
-    };
-    let on = lone.connect();
-    assert_eq!(lone.ask(on, 5, &request).responses[0].error_code, 0);
-    lone.pass(100);
+    delete(&mut lone, "ring");
     assert_eq!(create(&mut lone, "ring", &[]), 0);
     assert_eq!(shown(&mut lone, "ring"), None);
 }

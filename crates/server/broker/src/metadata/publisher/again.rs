@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, reached};
+use milena_base::{Instant, Now, TopicIdPartition, TopicPartition, Uuid, reached};
+use milena_log::names::DirectoryKind;
 use milena_metadata::PartitionDelta;
 
 use super::Publisher;
 use crate::events::reply::Outbox;
+use crate::events::upkeep::Chore;
 
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
@@ -27,6 +29,10 @@ impl Unopened {
         self.again_at = now.mono + AGAIN_AFTER;
     }
 
+    pub(super) fn contains(&self, id: TopicIdPartition) -> bool {
+        self.ids.contains(&id)
+    }
+
     pub(super) fn leave(&mut self, id: TopicIdPartition, now: Now) {
         self.left.insert(id);
         self.again_at = now.mono + AGAIN_AFTER;
@@ -42,6 +48,32 @@ impl Unopened {
 }
 
 impl Publisher {
+    /// Removes a replica whose log could not be opened. On a full disk, its deletion is the way to free space.
+    pub(super) fn retire_unopened(
+        &mut self,
+        id: TopicIdPartition,
+        name: &TopicPartition,
+        kind: DirectoryKind,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let partitions = &self.broker.partitions;
+        let Some(dir) = partitions.find_on_disk(id, name) else {
+            return;
+        };
+        let unique = Uuid::random(&mut self.prng);
+        match partitions.dirs.retire(dir, name, kind, unique) {
+            Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
+            // It has no readers to wait for.
+            Ok(path) => out.post(Chore::RemoveDir {
+                dir,
+                path,
+                due: now.mono,
+            }),
+            Err(fault) => partitions.on_fault(fault, out),
+        }
+    }
+
     /// Retries the role changes that are waiting for disk space.
     pub(super) fn open_again(&mut self, now: Now, out: &mut Outbox) {
         if now.mono < self.unopened.again_at() {

@@ -21,6 +21,8 @@ const MESSAGE: &str = "__dlq.errors.message";
 
 /// Originals are read in pieces of this size.
 const READ_BYTES_MAX: u32 = 1 << 20;
+/// The memory that the parsed headers of an original may take, in addition to its size.
+const HEADERS_BYTES_MAX: usize = 8 << 20;
 /// An upper bound of a record's size without its key, value and headers.
 const RECORD_BYTES: usize = 64;
 
@@ -114,7 +116,7 @@ fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a
 /// The original records of consecutive dead letters.
 struct Originals {
     records: BTreeMap<i64, Record>,
-    /// The last offset that is covered. If a record up to here is missing, it is no longer in the log or is corrupt,
+    /// The last offset that is covered. If a record up to here is missing, it is no longer in the log, corrupt or huge,
     /// and its dead letter has only headers, as in Kafka.
     last: i64,
     bytes: usize,
@@ -192,15 +194,24 @@ impl Originals {
 
     /// Adds the records of a batch until there are enough for `bytes_max`. Returns false if the batch is corrupt.
     fn add(&mut self, batch: &Batch, first: i64, bytes_max: usize) -> bool {
-        for record in batch.records(Limits::default()) {
-            let Ok(record) = record else {
+        let mut scan = batch.scan(Limits::default());
+        while let Some(read) = scan.next_within(bytes_max + HEADERS_BYTES_MAX) {
+            let Ok((outline, record)) = read else {
                 return false;
             };
-            let offset = record.offset.0;
+            let offset = outline.offset.0;
             if offset > self.last {
                 break;
             }
             if offset >= first {
+                let Some(record) = record else {
+                    warn!(
+                        offset,
+                        bytes = outline.size,
+                        "The record exceeds max.message.bytes of the dead-letter topic, so its dead letter has only headers."
+                    );
+                    continue;
+                };
                 self.bytes += record.size as usize;
                 self.records.insert(offset, record);
                 if self.bytes >= bytes_max {

@@ -1,0 +1,36 @@
+//! Detects whether a broker that has not registered yet is getting closer to it. On an overloaded machine with many
+//! partitions, elections and the replay of the metadata log can take longer than the registration timeout.
+
+use crate::counts::quorum::QuorumCounts;
+
+/// The state of this node's quorum replica.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The quorum's epoch. It rises only if a majority of the voters takes part in an election.
+    pub epoch: i64,
+    /// The log end offset, the high watermark, and the time of the last batch that was replayed.
+    pub metadata: [i64; 3],
+}
+
+/// Reads the current [`Progress`].
+pub type ReadProgress = Box<dyn Fn() -> Progress + Send>;
+
+impl Progress {
+    pub(crate) fn of(counts: &QuorumCounts) -> Progress {
+        let metadata = [
+            &counts.log_end,
+            &counts.high_watermark,
+            &counts.committed_at,
+        ];
+        Progress {
+            epoch: counts.epoch.get(),
+            metadata: metadata.map(|gauge| gauge.get()),
+        }
+    }
+
+    /// Whether the broker should keep trying. The metadata of a healthy cluster grows all the time, so that does not
+    /// apply to a broker whose registration is being rejected. A new controller may decide differently.
+    pub(super) fn is_beyond(self, earlier: Progress, is_rejected: bool) -> bool {
+        self.epoch != earlier.epoch || !is_rejected && self.metadata != earlier.metadata
+    }
+}

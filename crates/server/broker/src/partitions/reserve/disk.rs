@@ -1,0 +1,447 @@
+//! A disk that charges each write to the reserve of its log directory, according to the file's purpose.
+
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use milena_base::Timestamp;
+use milena_disk::{
+    Advice, DirEntry, DirLock, Disk, File, FileSystem, OpenFiles, OpenMode, Space, Stat, is_full,
+};
+use milena_raft::METADATA_TOPIC;
+
+use super::{Reserve, ReserveSize, Use};
+use crate::view::topics;
+
+/// File systems allocate space in blocks of this size.
+const BLOCK_BYTES: u64 = 4096;
+
+/// A disk wrapper with a reserve in each log directory.
+#[derive(Debug)]
+pub(crate) struct ReservingDisk {
+    disk: Arc<dyn Disk>,
+    reserves: Vec<Arc<Reserve>>,
+}
+
+impl ReservingDisk {
+    /// Existing reserves can be used, but none is created yet, because the directories may belong to another node.
+    pub fn new(disk: Arc<dyn Disk>, dirs: &[PathBuf], size: ReserveSize) -> ReservingDisk {
+        let reserve = |dir: &PathBuf| Arc::new(Reserve::new(disk.clone(), dir.clone(), size));
+        let reserves = dirs.iter().map(reserve).collect();
+        ReservingDisk { disk, reserves }
+    }
+
+    /// Creates the reserve of a directory that belongs to this node, which has so many partitions.
+    pub fn take(&self, dir: &Path, partitions: usize) {
+        if let Some(reserve) = self.of(dir) {
+            reserve.take(partitions);
+        }
+    }
+
+    pub(in crate::partitions) fn of(&self, path: &Path) -> Option<&Arc<Reserve>> {
+        let mut all = self.reserves.iter();
+        all.find(|reserve| path.starts_with(&reserve.dir))
+    }
+
+    fn use_of_file(&self, reserve: &Reserve, path: &Path) -> Use {
+        let dir = path.parent().unwrap_or(path);
+        if dir == reserve.dir {
+            return Use::Maintenance;
+        }
+        let file = name(path);
+        let replaces = || {
+            let replaced = file.strip_suffix(".tmp").map(|name| dir.join(name));
+            replaced.is_some_and(|path| matches!(self.disk.stat(&path), Ok(Some(_))))
+        };
+        match use_of_dir(dir) {
+            Use::Metadata if file.ends_with(".part") => Use::Records,
+            Use::Metadata => Use::Metadata,
+            Use::Partition if is_segment(path) => Use::Records,
+            _ if reserve.is_full() && replaces() => Use::Maintenance,
+            used => used,
+        }
+    }
+
+    fn open_in(
+        &self,
+        reserve: &Reserve,
+        used: Use,
+        path: &Path,
+        mode: OpenMode,
+    ) -> io::Result<Arc<dyn File>> {
+        let open = || self.disk.open(path, mode);
+        if mode == OpenMode::ReadWrite {
+            return open();
+        }
+        // Retention needs an empty segment before it can delete the last one.
+        let used = used.min(Use::Partition);
+        match reserve.create(used, open) {
+            // An existing file needs no inode.
+            Err(error) if is_full(&error) && mode == OpenMode::Create => {
+                self.disk.open(path, OpenMode::ReadWrite).map_err(|_| error)
+            }
+            opened => opened,
+        }
+    }
+}
+
+fn name(path: &Path) -> &str {
+    let name = path.file_name().and_then(|name| name.to_str());
+    name.unwrap_or_default()
+}
+
+fn is_segment(path: &Path) -> bool {
+    name(path).contains(".log")
+}
+
+/// The use of a partition's directory.
+fn use_of_dir(dir: &Path) -> Use {
+    match name(dir).rsplit_once('-').unwrap_or_default().0 {
+        METADATA_TOPIC => Use::Metadata,
+        milena_tiered::catalog::TOPIC => Use::Coordination,
+        topic if topics::is_internal(topic) => Use::Coordination,
+        _ => Use::Partition,
+    }
+}
+
+impl Disk for ReservingDisk {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        let reserve = self.of(path).filter(|_| mode != OpenMode::Read);
+        let Some(reserve) = reserve else {
+            return self.disk.open(path, mode);
+        };
+        let used = self.use_of_file(reserve, path);
+        let is_small = matches!(used, Use::Partition | Use::Coordination) && !is_segment(path);
+        Ok(Arc::new(ReservingFile {
+            file: self.open_in(reserve, used, path, mode)?,
+            reserve: reserve.clone(),
+            used,
+            longest: is_small.then(AtomicU64::default),
+            stripe: path
+                .as_os_str()
+                .as_encoded_bytes()
+                .iter()
+                .map(|byte| u64::from(*byte))
+                .sum(),
+        }))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let rename = || self.disk.rename(from, to);
+        match (self.of(to), to.parent().map(use_of_dir)) {
+            (Some(reserve), Some(Use::Metadata)) => reserve.make_room_for(Use::Metadata, rename),
+            (Some(reserve), _) => reserve.make_room_for(Use::Maintenance, rename),
+            (None, _) => rename(),
+        }
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove_file(path)
+    }
+
+    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.disk.remove_dir_all(path)
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        let create = || self.disk.create_dir_all(path);
+        let Some(reserve) = self.of(path) else {
+            return create();
+        };
+        let used = use_of_dir(path);
+        let admitted = reserve.admit(used, BLOCK_BYTES);
+        admitted.and_then(|()| reserve.create(used, create))
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        self.disk.sync_dir(path)
+    }
+
+    fn file_system(&self, path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
+        self.disk.file_system(path)
+    }
+
+    fn open_files(&self) -> &OpenFiles {
+        self.disk.open_files()
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.disk.list(path)
+    }
+
+    fn stat(&self, path: &Path) -> io::Result<Option<Stat>> {
+        self.disk.stat(path)
+    }
+
+    fn set_read_only(&self, path: &Path) -> io::Result<()> {
+        self.disk.set_read_only(path)
+    }
+
+    fn keep_private(&self, dir: &Path) -> io::Result<()> {
+        self.disk.keep_private(dir)
+    }
+
+    fn set_modified(&self, path: &Path, time: Timestamp) -> io::Result<()> {
+        self.disk.set_modified(path, time)
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        self.disk.space(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
+        self.disk.lock(path)
+    }
+}
+
+#[derive(Debug)]
+struct ReservingFile {
+    file: Arc<dyn File>,
+    reserve: Arc<Reserve>,
+    used: Use,
+    /// For an index or a snapshot, the largest length from which it was truncated.
+    longest: Option<AtomicU64>,
+    /// Selects the counter of its writes.
+    stripe: u64,
+}
+
+impl ReservingFile {
+    /// Whether a write up to `end` needs no more blocks than the file has had. Recovery truncates indexes and writes
+    /// them again, and a log cannot be opened without its transaction index.
+    fn is_rewrite(&self, end: u64) -> io::Result<bool> {
+        let Some(longest) = self.longest.as_ref().filter(|_| self.reserve.is_full()) else {
+            return Ok(false);
+        };
+        let longest = longest.load(Ordering::Acquire).max(self.file.len()?);
+        Ok(end <= longest.next_multiple_of(BLOCK_BYTES))
+    }
+}
+
+impl File for ReservingFile {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_at(buf, position)
+    }
+
+    fn read_exact_at(&self, buf: &mut [u8], position: u64) -> io::Result<()> {
+        self.file.read_exact_at(buf, position)
+    }
+
+    fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
+        let write = || self.file.write_all_at(parts, position);
+        let len = parts.iter().map(|part| part.len() as u64).sum();
+        if self.used == Use::Records {
+            return self.reserve.write_records(len, self.stripe, write);
+        }
+        if self.is_rewrite(position + len)? {
+            return self.reserve.make_room_for(Use::Maintenance, write);
+        }
+        self.reserve.admit(self.used, len)?;
+        self.reserve.make_room_for(self.used, write)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        if let Some(longest) = &self.longest {
+            longest.fetch_max(self.file.len()?, Ordering::AcqRel);
+        }
+        let used = self.used.min(Use::Maintenance);
+        self.reserve.make_room_for(used, || self.file.set_len(len))
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.file.sync_all()
+    }
+
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.file.fd()
+    }
+
+    fn is_cached(&self, position: u64, len: u64) -> bool {
+        self.file.is_cached(position, len)
+    }
+
+    fn advise(&self, position: u64, len: u64, advice: Advice) {
+        self.file.advise(position, len, advice);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+
+    use milena_disk::{Op, SimDisk};
+
+    use super::*;
+    use crate::partitions::reserve::RESERVE_FILE;
+
+    const RESERVE: u64 = 64 * 1024;
+    const QUOTA: u64 = 2 * 1024 * 1024;
+
+    fn reserving(sim: &SimDisk, bytes: u64) -> ReservingDisk {
+        let size = ReserveSize { bytes, grows: true };
+        ReservingDisk::new(Arc::new(sim.clone()), &["/data".into()], size)
+    }
+
+    fn disks() -> (SimDisk, ReservingDisk) {
+        let sim = SimDisk::new(1);
+        let dir = Path::new("/data/t-0");
+        sim.create_dir_all(dir).unwrap();
+        sim.set_quota(Some(QUOTA));
+        let disk = reserving(&sim, RESERVE);
+        disk.take(Path::new("/data"), 0);
+        (sim, disk)
+    }
+
+    fn is_kept(sim: &SimDisk) -> bool {
+        let there = sim.stat(&Path::new("/data").join(RESERVE_FILE)).unwrap();
+        there.is_some_and(|there| there.len == RESERVE)
+    }
+
+    /// Writes records until the disk is full, and returns the number of bytes.
+    fn fill(records: &dyn File) -> u64 {
+        let piece = [7; 4096];
+        let mut end = 0;
+        while records.write_all_at(&[&piece], end).is_ok() {
+            end += piece.len() as u64;
+        }
+        end
+    }
+
+    #[test]
+    fn a_full_disk_accepts_metadata_but_no_records_until_space_is_freed() {
+        let (sim, disk) = disks();
+        assert!(is_kept(&sim));
+        let path = Path::new("/data/t-0/00000000000000000000.log");
+        let records = disk.open(path, OpenMode::Create).unwrap();
+        let end = fill(&*records);
+        assert!(end > 0 && is_kept(&sim), "records get none of the reserve");
+
+        let path = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
+        disk.create_dir_all(path.parent().unwrap()).unwrap();
+        let metadata = disk.open(path, OpenMode::Create).unwrap();
+        metadata.write_all_at(&[&[1; 8192]], 0).unwrap();
+        milena_disk::replace(&disk, Path::new("/data/checkpoint"), &[1; 4096]).unwrap();
+        assert!(!is_kept(&sim));
+        let refused = records.write_all_at(&[b"x"], end).unwrap_err();
+        assert!(is_full(&refused), "what was given up is not for records");
+
+        sim.set_quota(Some(2 * QUOTA));
+        records.write_all_at(&[b"x"], end).unwrap();
+        assert!(is_kept(&sim), "it is taken back first");
+    }
+
+    #[test]
+    fn a_full_disk_accepts_the_record_of_an_upload() {
+        let (_sim, disk) = disks();
+        let path = Path::new("/data/t-0/00000000000000000000.log");
+        fill(&*disk.open(path, OpenMode::Create).unwrap());
+        let path = Path::new("/data/__remote_log_metadata-7/00000000000000000000.log");
+        disk.create_dir_all(path.parent().unwrap()).unwrap();
+        let metadata = disk.open(path, OpenMode::Create).unwrap();
+        metadata.write_all_at(&[&[1; 8192]], 0).unwrap();
+    }
+
+    #[test]
+    fn startup_on_a_full_disk_uses_the_existing_reserve() {
+        let (sim, disk) = disks();
+        let path = Path::new("/data/t-0/00000000000000000000.log");
+        fill(&*disk.open(path, OpenMode::Create).unwrap());
+        assert_eq!(sim.space(path).unwrap().free, 0);
+        let disk = reserving(&sim, RESERVE);
+        milena_disk::replace(&disk, Path::new("/data/meta.properties"), &[1; 8192]).unwrap();
+    }
+
+    /// Writes a block to each of many files, and returns how many were written.
+    fn write_many(disk: &ReservingDisk, dir: &str) -> usize {
+        let dir = Path::new("/data").join(dir);
+        disk.disk.create_dir_all(&dir).unwrap();
+        let write = |index: &usize| {
+            let file = disk.open(&dir.join(format!("{index}.new")), OpenMode::Create);
+            let written = file.and_then(|file| file.write_all_at(&[&[1; 4096]], 0));
+            written.is_ok()
+        };
+        (0..100).filter(write).count()
+    }
+
+    #[test]
+    fn each_use_leaves_the_share_of_the_more_important_ones() {
+        let (_sim, disk) = disks();
+        fill(
+            &*disk
+                .open(Path::new("/data/t-0/0.log"), OpenMode::Create)
+                .unwrap(),
+        );
+        let dirs = ["t-1", "__consumer_offsets-0", "", "__cluster_metadata-0"];
+        assert_eq!(dirs.map(|dir| write_many(&disk, dir)), [4; 4]);
+    }
+
+    #[test]
+    fn an_index_is_rewritten_although_a_new_one_does_not_fit() {
+        let (_sim, disk) = disks();
+        let open = |path: &str| disk.open(Path::new(path), OpenMode::Create).unwrap();
+        let index = open("/data/t-0/0.txnindex");
+        index.write_all_at(&[&[1; 5000]], 0).unwrap();
+        fill(&*open("/data/t-0/0.log"));
+        write_many(&disk, "t-1");
+        index.set_len(0).unwrap();
+        assert!(
+            open("/data/t-0/0.index")
+                .write_all_at(&[&[1; 8192]], 0)
+                .is_err()
+        );
+        index.write_all_at(&[&[1; 5000]], 0).unwrap();
+    }
+
+    #[test]
+    fn spare_inodes_are_released_for_the_metadata_log_and_restored_before_a_partition_gets_one() {
+        let (sim, disk) = disks();
+        let spares = || {
+            let files = sim.list(Path::new("/data")).unwrap().into_iter();
+            files.filter(|file| file.name.starts_with('.')).count()
+        };
+        let create = |path: &str| disk.open(Path::new(path), OpenMode::Create).map(drop);
+        sim.create_dir_all(Path::new("/data/__cluster_metadata-0"))
+            .unwrap();
+        create("/data/t-0/0.index").unwrap();
+        let all = spares();
+        sim.fail(Op::Open, "quorum-state", ErrorKind::StorageFull, 1);
+        create("/data/__cluster_metadata-0/quorum-state.tmp").unwrap();
+        assert_eq!(spares(), all - 1);
+        sim.fail(Op::Open, ".full-disk", ErrorKind::StorageFull, 2);
+        assert!(is_full(&create("/data/t-0/1.index").unwrap_err()));
+        create("/data/t-0/0.index").unwrap();
+        create("/data/t-0/1.index").unwrap();
+        assert_eq!(spares(), all);
+    }
+
+    #[test]
+    fn the_reserve_follows_the_number_of_partitions() {
+        let (sim, disk) = disks();
+        sim.set_quota(Some(64 << 20));
+        let reserve = disk.of(Path::new("/data")).unwrap();
+        for (partitions, added) in [(1024, 1 << 20), (100_000, 4 << 20), (100, 0)] {
+            reserve.resize_for(partitions);
+            let file = sim.stat(&Path::new("/data").join(RESERVE_FILE)).unwrap();
+            assert_eq!(file.unwrap().len, RESERVE + added);
+        }
+    }
+
+    #[test]
+    fn a_zero_reserve_leaves_no_file() {
+        let (sim, _) = disks();
+        let disk = reserving(&sim, 0);
+        disk.take(Path::new("/data"), 0);
+        assert!(!is_kept(&sim));
+        let records = disk.open(Path::new("/data/t-0/0.log"), OpenMode::Create);
+        fill(&*records.unwrap());
+    }
+}
