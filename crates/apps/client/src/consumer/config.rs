@@ -66,6 +66,8 @@ pub struct ConsumerConfig {
     pub auto_create_topics: bool,
     pub exclude_internal_topics: bool,
     pub assignors: Vec<Assignor>,
+    /// The contents of a compressed record that needs more memory are left out. No key sets this.
+    pub record_bytes_max: usize,
 }
 
 impl ConsumerConfig {
@@ -98,6 +100,7 @@ impl ConsumerConfig {
             auto_create_topics: read.flag("allow.auto.create.topics", true)?,
             exclude_internal_topics: read.flag("exclude.internal.topics", true)?,
             assignors: assignors(&read)?,
+            record_bytes_max: usize::MAX,
         })
     }
 }

@@ -205,7 +205,8 @@ impl Consumer {
         let end = end_of(&records).unwrap_or(offset);
         position.fetch_offset = end.max(offset);
         let check = self.config.check_crcs;
-        let fetched = Fetched::new(tp, records, offset, aborted.as_deref(), check);
+        let mut fetched = Fetched::new(tp, records, offset, aborted.as_deref(), check);
+        fetched.record_bytes_max = self.config.record_bytes_max;
         self.fetched.push_back(fetched);
         Ok(())
     }

@@ -4,10 +4,16 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use milena_protocol::fetch_response::AbortedTransaction;
-use milena_records::{Batch, Batches, ControlType, Header, Limits, Record, TimestampType, batches};
+use milena_records::{
+    Batch, Batches, Compression, ControlType, Header, Limits, Outline, Record, RecordError,
+    TimestampType, batches,
+};
 
 use super::TopicPartition;
 use crate::Error;
+
+/// The records of a compressed batch are held in memory in parts of about this size.
+const PART_BYTES: usize = 32 << 20;
 
 /// A record that was read from a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +30,8 @@ pub struct ConsumerRecord {
     pub leader_epoch: i32,
     /// The number of deliveries in a share group, including this one. `None` for other consumers.
     pub delivery_count: Option<i16>,
+    /// The record's size, if its key, value and headers were left out because of [`Fetched::record_bytes_max`].
+    pub omitted_bytes: Option<u32>,
 }
 
 /// The records of one partition in a Fetch response.
@@ -35,7 +43,12 @@ pub struct Fetched {
     aborting: BTreeSet<i64>,
     /// The offset of the next record to return.
     pub next_offset: i64,
-    current: VecDeque<Record>,
+    /// The limit of one record's size after decompression.
+    pub record_bytes_max: usize,
+    /// Each record, and whether its contents were left out.
+    current: VecDeque<(Record, bool)>,
+    /// The batch of `current` if it has further records, and the number of records before those.
+    unfinished: Option<(Batch, usize)>,
     /// The offset after the batch of `current`.
     batch_end: i64,
     timestamp_type: TimestampType,
@@ -67,7 +80,9 @@ impl Fetched {
             aborted,
             aborting: BTreeSet::new(),
             next_offset: offset,
+            record_bytes_max: usize::MAX,
             current: VecDeque::new(),
+            unfinished: None,
             batch_end: offset,
             timestamp_type: TimestampType::CreateTime,
             leader_epoch: -1,
@@ -78,11 +93,16 @@ impl Fetched {
     /// The next record; `None` at the end. Then the next fetch begins at `next_offset`.
     pub fn next_record(&mut self) -> Result<Option<ConsumerRecord>, Error> {
         loop {
-            if let Some(record) = self.current.pop_front() {
+            if let Some((record, is_omitted)) = self.current.pop_front() {
                 if record.offset.0 >= self.next_offset {
                     self.next_offset = record.offset.0 + 1;
-                    return Ok(Some(self.handed_out(record)));
+                    return Ok(Some(self.handed_out(record, is_omitted)));
                 }
+                continue;
+            }
+            if let Some((batch, position)) = self.unfinished.take() {
+                let read = self.read_part(&batch, position);
+                read.map_err(|error| self.broken(&error.to_string()))?;
                 continue;
             }
             self.next_offset = self.next_offset.max(self.batch_end);
@@ -113,10 +133,36 @@ impl Fetched {
         if skipped || header.is_control() {
             return Ok(());
         }
-        for record in batch.records(Limits::default()) {
-            let record = record.map_err(|error| self.broken(&error.to_string()))?;
-            self.current.push_back(record);
+        let read = self.read_part(batch, 0);
+        read.map_err(|error| self.broken(&error.to_string()))
+    }
+
+    /// Reads the records of a batch that follow the first `position` ones, up to [`PART_BYTES`].
+    fn read_part(&mut self, batch: &Batch, mut position: usize) -> Result<(), RecordError> {
+        if batch.header().compression() == Ok(Compression::None) {
+            for record in batch.records(Limits::default()) {
+                self.current.push_back((record?, false));
+            }
+            return Ok(());
         }
+        let mut scan = batch.scan(Limits::default());
+        scan.by_ref()
+            .take(position)
+            .try_for_each(|read| read.map(drop))?;
+        let mut bytes = 0;
+        while bytes < PART_BYTES {
+            let Some((outline, record)) = scan.next_within(self.record_bytes_max).transpose()?
+            else {
+                return Ok(());
+            };
+            position += 1;
+            let headers = outline.headers as usize * size_of::<Header>();
+            bytes += size_of::<Record>() + outline.size as usize + headers;
+            let is_omitted = record.is_none();
+            let record = record.unwrap_or_else(|| without_contents(outline));
+            self.current.push_back((record, is_omitted));
+        }
+        self.unfinished = Some((batch.clone(), position));
         Ok(())
     }
 
@@ -145,7 +191,7 @@ impl Fetched {
         header.is_transactional() && self.aborting.contains(&producer)
     }
 
-    fn handed_out(&self, record: Record) -> ConsumerRecord {
+    fn handed_out(&self, record: Record, is_omitted: bool) -> ConsumerRecord {
         ConsumerRecord {
             topic: self.tp.0.clone(),
             partition: self.tp.1,
@@ -157,6 +203,7 @@ impl Fetched {
             headers: record.headers,
             leader_epoch: self.leader_epoch,
             delivery_count: None,
+            omitted_bytes: is_omitted.then_some(record.size),
         }
     }
 
@@ -169,5 +216,51 @@ impl Fetched {
                 self.next_offset
             ),
         }
+    }
+}
+
+fn without_contents(outline: Outline) -> Record {
+    Record {
+        offset: outline.offset,
+        timestamp: outline.timestamp,
+        sequence: milena_records::NO_SEQUENCE,
+        attributes: outline.attributes,
+        key: None,
+        value: None,
+        headers: Vec::new(),
+        size: outline.size,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_records::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_large_compressed_batch_is_read_in_parts() {
+        let mut builder = BatchBuilder::new(Compression::Zstd);
+        let sizes = [17 << 20, 17 << 20, 19 << 20, 1, 2];
+        for size in sizes {
+            let record = NewRecord {
+                value: Some(&vec![0; size]),
+                ..NewRecord::default()
+            };
+            builder.append(record).unwrap();
+        }
+        let mut fetched = Fetched::new(("t".into(), 0), builder.build().to_bytes(), 0, None, true);
+        fetched.record_bytes_max = 18 << 20;
+        for (offset, size) in (0..).zip(sizes) {
+            let record = fetched.next_record().unwrap().unwrap();
+            assert!(offset > 1 || fetched.current.len() <= 1);
+            assert_eq!(record.offset, offset);
+            assert_eq!(record.omitted_bytes.is_some(), offset == 2);
+            assert_eq!(
+                record.value.map(|value| value.len()),
+                (offset != 2).then_some(size)
+            );
+        }
+        assert_eq!(fetched.next_record().unwrap(), None);
     }
 }

@@ -5,7 +5,10 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use milena_records::{Batch, BatchHeader, LOG_OVERHEAD_BYTES, Limits, OldMessage, Record};
+use milena_records::{
+    Batch, BatchHeader, Field, LOG_OVERHEAD_BYTES, Limits, Outline, Piece, Record, RecordError,
+    Scan, increment_sequence,
+};
 
 use super::decode::{Decoder, control};
 use super::indexes::Findings;
@@ -15,6 +18,9 @@ use crate::say::{self, out};
 
 /// The first bytes of a batch, with its length and format.
 const PREFIX_BYTES: usize = LOG_OVERHEAD_BYTES + 5;
+
+/// The text of a batch is printed whenever it has reached this size.
+const TEXT_BYTES_MAX: usize = 1 << 20;
 
 /// A file of batches that is read one batch at a time.
 pub struct Batches {
@@ -122,69 +128,90 @@ impl Dump {
         findings: &mut Findings,
         text: &mut String,
     ) {
-        let mut old = batch.old_messages(Limits::default());
-        for record in batch.records(Limits::default()) {
-            let message = old.as_mut().and_then(|old| old.next()?.ok());
-            let record = match record {
-                Ok(record) => record,
-                Err(error) => {
-                    say::err(format_args!("{}\n", with_path(path, error)));
-                    return;
-                }
+        let (header, limits) = (batch.header(), Limits::default());
+        let mut scan = batch.scan(limits);
+        let mut old = batch.old_messages(limits);
+        // A record is held in memory only if its contents are printed.
+        let mut contents = (self.print_data || header.is_control()).then(|| batch.records(limits));
+        while let Some(read) = next_with_names(&mut scan) {
+            let (outline, names) = match read {
+                Ok(read) => read,
+                Err(error) => return say::err(format_args!("{}\n", with_path(path, error))),
             };
-            let offset = record.offset.0;
+            let offset = outline.offset.0;
             if let Some(last) = last_offset.filter(|last| offset != last + 1) {
                 findings.gap(&absolute(path), last, offset);
             }
             *last_offset = Some(offset);
-            self.record(batch, &record, message.as_ref(), text);
+            if !self.skip_metadata {
+                text.push_str(&outline_text(header, &outline));
+                let _ = match old.as_mut().and_then(|old| old.next()?.ok()) {
+                    Some(old) => write!(text, " isValid: {} crc: {}", old.is_intact(), old.crc()),
+                    None => write!(
+                        text,
+                        " sequence: {} headerKeys: [{names}]",
+                        sequence(header, offset)
+                    ),
+                };
+            }
+            if let Some(record) = contents.as_mut().and_then(|records| records.next()?.ok()) {
+                self.contents(header, &record, text);
+            }
+            text.push('\n');
+            if text.len() >= TEXT_BYTES_MAX {
+                out(std::mem::take(text));
+            }
         }
     }
 
-    fn record(&self, batch: &Batch, record: &Record, old: Option<&OldMessage>, text: &mut String) {
-        let header = batch.header();
-        let mut prefix = "| ";
-        if !self.skip_metadata {
-            let size = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(-1, |b| b.len() as i64);
-            let names: Vec<String> = record
-                .headers
-                .iter()
-                .map(|h| h.name().into_owned())
-                .collect();
-            let _ = write!(
-                text,
-                "{prefix}offset: {} {}: {} keySize: {} valueSize: {}",
-                record.offset.0,
-                header.timestamp_type().name(),
-                record.timestamp.0,
-                size(&record.key),
-                size(&record.value),
-            );
-            let _ = match old {
-                Some(old) => write!(text, " isValid: {} crc: {}", old.is_intact(), old.crc()),
-                None => write!(
-                    text,
-                    " sequence: {} headerKeys: [{}]",
-                    record.sequence,
-                    names.join(",")
-                ),
-            };
-            prefix = " ";
-            if header.is_control() {
+    fn contents(&self, header: &BatchHeader, record: &Record, text: &mut String) {
+        if header.is_control() {
+            if !self.skip_metadata {
                 text.push_str(&control(record));
             }
+            return;
         }
-        if self.print_data && !header.is_control() {
-            let (key, payload) = self.decoder.show(record);
-            if let Some(key) = key {
-                let _ = write!(text, "{prefix}key: {key}");
-                prefix = " ";
-            }
-            if let Some(payload) = payload {
-                let _ = write!(text, "{prefix}payload: {payload}");
-            }
+        let mut prefix = if self.skip_metadata { "| " } else { " " };
+        let (key, payload) = self.decoder.show(record);
+        if let Some(key) = key {
+            let _ = write!(text, "{prefix}key: {key}");
+            prefix = " ";
         }
-        text.push('\n');
+        if let Some(payload) = payload {
+            let _ = write!(text, "{prefix}payload: {payload}");
+        }
+    }
+}
+
+/// The next record, and the keys of its headers, separated by commas.
+fn next_with_names(scan: &mut Scan) -> Option<Result<(Outline, String), RecordError>> {
+    let mut names = Vec::new();
+    let outline = scan.next_with(|piece| match piece {
+        Piece::Length(Field::HeaderKey, _) => names.push(b','),
+        Piece::Bytes(Field::HeaderKey, bytes) => names.extend_from_slice(bytes),
+        _ => {}
+    })?;
+    let names = String::from_utf8_lossy(names.get(1..).unwrap_or_default());
+    Some(outline.map(|outline| (outline, names.into_owned())))
+}
+
+fn outline_text(header: &BatchHeader, outline: &Outline) -> String {
+    format!(
+        "| offset: {} {}: {} keySize: {} valueSize: {}",
+        outline.offset.0,
+        header.timestamp_type().name(),
+        outline.timestamp.0,
+        outline.key_bytes,
+        outline.value_bytes,
+    )
+}
+
+fn sequence(header: &BatchHeader, offset: i64) -> i32 {
+    match header.base_sequence() {
+        base if base >= 0 => {
+            increment_sequence(base, offset.wrapping_sub(header.base_offset_raw()) as i32)
+        }
+        _ => milena_records::NO_SEQUENCE,
     }
 }
 

@@ -65,6 +65,11 @@ async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Resul
     if *from != From::Offset(record.offset) {
         return Err(gone());
     }
+    if record.omitted_bytes.is_some() {
+        return Err(Trouble::wrong(
+            "This record is too large for the console. Read it with a consumer.",
+        ));
+    }
     let file = format!("{topic}-{}-{}-{part}", record.partition, record.offset);
     let bytes = if part == "key" {
         record.key
@@ -84,6 +89,11 @@ fn named(response: Response, file: &str) -> Response {
 }
 
 fn line(record: &ConsumerRecord) -> String {
+    if let Some(bytes) = record.omitted_bytes {
+        let (partition, offset) = (record.partition, record.offset);
+        let fields = json!({ "partition": partition, "offset": offset, "omitted_bytes": bytes });
+        return format!("{fields}\n");
+    }
     let bytes = |bytes: Option<&[u8]>| match bytes.map(std::str::from_utf8) {
         None => Value::Null,
         Some(Ok(text)) => text.into(),

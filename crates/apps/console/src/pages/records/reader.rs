@@ -18,6 +18,8 @@ const PROPERTIES: [(&str, &str); 4] = [
     ("fetch.max.wait.ms", "200"),
     ("auto.offset.reset", "earliest"),
 ];
+/// The console runs in the broker's process, so it does not decompress larger records into memory.
+const RECORD_BYTES_MAX: usize = 32 << 20;
 /// How often the reader checks whether it has reached the end.
 const LOOK: Duration = Duration::from_millis(50);
 
@@ -34,7 +36,8 @@ impl Reader {
         ends: Option<BTreeMap<Partition, i64>>,
     ) -> Result<Reader, Error> {
         let properties = PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let config = ConsumerConfig::new(&BTreeMap::from(properties))?;
+        let mut config = ConsumerConfig::new(&BTreeMap::from(properties))?;
+        config.record_bytes_max = RECORD_BYTES_MAX;
         let start =
             |(partition, offset): (&Partition, &i64)| (partition.clone(), Start::Offset(*offset));
         let starts = Subscription::Partitions(starts.iter().map(start).collect());

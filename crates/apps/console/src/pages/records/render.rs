@@ -45,9 +45,13 @@ pub fn row(topic: &str, record: &ConsumerRecord, form: Form) -> Markup {
             td.number { (record.partition) }
             td.number { (record.offset) }
             td { (time(record.timestamp)) }
-            td { (part(topic, record, "key", record.key.as_deref(), form)) }
+            td { @if record.omitted_bytes.is_none() { (part(topic, record, "key", record.key.as_deref(), form)) } }
             td {
-                (part(topic, record, "value", record.value.as_deref(), form))
+                @if let Some(bytes) = record.omitted_bytes {
+                    "The record has " (bytes) " bytes after decompression, which is too large for the console."
+                } @else {
+                    (part(topic, record, "value", record.value.as_deref(), form))
+                }
                 @if !record.headers.is_empty() {
                     dl {
                         @for header in &record.headers {
