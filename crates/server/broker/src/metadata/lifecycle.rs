@@ -95,7 +95,7 @@ pub struct Lifecycle {
     met_former_self: bool,
     /// The incarnation id with which the broker is to register once more.
     next_incarnation: Option<Uuid>,
-    /// The node halts if it is not registered by this time. Progress postpones it, and the first registration clears it.
+    /// The node halts if it is not registered by this time. Progress postpones it, and registration clears it.
     register_until: Instant,
     read_progress: ReadProgress,
     /// The progress at the last check; `None` before the first event, because opening the metadata log takes time.

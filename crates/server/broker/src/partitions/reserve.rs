@@ -32,11 +32,11 @@ const ROOM_MIN: u64 = 256 * 1024;
 /// so the records of another log directory on the same file system do not take it.
 const PIECE_BYTES: u64 = 128 * 1024;
 
-/// The default reserve grows by a piece for this many partitions, which is 1 KiB for each. Every restart writes metadata
-/// records and checkpoint lines for all of them.
-const PARTITIONS_PER_PIECE: usize = 128;
+/// The default reserve grows by a piece for this many partitions, which is 4 KiB for each. A restart after a crash
+/// writes about 200 bytes of metadata records for each, and a stop on a full disk counts as a crash.
+const PARTITIONS_PER_PIECE: usize = 32;
 /// It grows by at most this fraction of the disk.
-const DISK_SHARE_DIVISOR: u64 = 16;
+const DISK_SHARE_DIVISOR: u64 = 8;
 
 /// The number of empty files that reserve inodes. Half of them are only for the metadata log.
 const SPARE_FILES: usize = 12;
@@ -49,21 +49,21 @@ pub(crate) struct ReserveSize {
     pub grows: bool,
 }
 
-/// What a write is for. The value is the number of quarters of the reserve that it must leave.
+/// What a write is for. The value is the number of eighths of the reserve that it must leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Use {
     /// The metadata log and the quorum's state.
     Metadata = 0,
     /// Checkpoints, renames, and files that replace others. They need little or no further space.
-    Maintenance = 1,
+    Maintenance = 2,
     /// The partitions of coordinators, because a consumer must join its group before it can read, and those of tiered
     /// storage, which must record an upload before it can free any space.
-    Coordination = 2,
+    Coordination = 3,
     /// The directories, indexes and other small files of the remaining partitions. A log works without those that it
     /// can rebuild.
-    Partition = 3,
+    Partition = 6,
     /// Client records and metadata snapshots, which can be large.
-    Records = 4,
+    Records = 8,
 }
 
 /// The reserve of one log directory.
@@ -217,7 +217,7 @@ impl Reserve {
 
     /// The part of the reserve that this use must leave.
     fn floor(&self, used: Use) -> u64 {
-        self.bytes() / 4 * used as u64
+        self.bytes() / 8 * used as u64
     }
 
     /// The file shrinks gradually, because other processes may be filling the disk.

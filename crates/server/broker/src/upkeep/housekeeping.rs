@@ -165,7 +165,7 @@ impl Housekeeper {
         }
     }
 
-    /// Flushes logs whose `flush.ms` has passed or that deferred writes on a full disk, and removes files whose delay has passed.
+    /// Flushes logs whose `flush.ms` has passed or that have deferred writes, and removes files whose delay has passed.
     fn flush_and_remove(&mut self, now: Now, out: &mut Outbox) {
         for (id, hosted) in self.broker.partitions.all_answering() {
             let begun = self.broker.partitions.begin_in(&hosted);

@@ -381,7 +381,7 @@ mod tests {
                 .unwrap(),
         );
         let dirs = ["t-1", "__consumer_offsets-0", "", "__cluster_metadata-0"];
-        assert_eq!(dirs.map(|dir| write_many(&disk, dir)), [4; 4]);
+        assert_eq!(dirs.map(|dir| write_many(&disk, dir)), [4, 6, 2, 4]);
     }
 
     #[test]
@@ -428,7 +428,7 @@ mod tests {
         let (sim, disk) = disks();
         sim.set_quota(Some(64 << 20));
         let reserve = disk.of(Path::new("/data")).unwrap();
-        for (partitions, added) in [(1024, 1 << 20), (100_000, 4 << 20), (100, 0)] {
+        for (partitions, added) in [(256, 1 << 20), (100_000, 8 << 20), (10, 0)] {
             reserve.resize_for(partitions);
             let file = sim.stat(&Path::new("/data").join(RESERVE_FILE)).unwrap();
             assert_eq!(file.unwrap().len, RESERVE + added);
