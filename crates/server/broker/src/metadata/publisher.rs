@@ -427,6 +427,12 @@ impl Publisher {
         }
     }
 
+    /// Makes a coordinator drop a shard whose log was missing. A failed load is not repeated in the same epoch.
+    fn reset_coordinator(topic: &str, shard: i32, out: &mut Outbox) {
+        let resigned = LogEvent::Resigned { shard, epoch: None };
+        out.posts.extend(topics::tell_coordinator(topic, resigned));
+    }
+
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
     /// only the last leader.
     fn missed_a_leader(&self, change: &PartitionDelta<'_>) -> bool {

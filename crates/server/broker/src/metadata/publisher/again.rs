@@ -103,8 +103,12 @@ impl Publisher {
             }
             let name = TopicPartition::new(topic.name.as_str(), id.partition);
             self.assign(&image, id, &name, assigned, now, out);
+            let was_missing = hosted.is_none();
             let hosted = self.broker.partitions.hosted(id);
             if hosted.is_some_and(|hosted| !self.broker.partitions.is_silent(&hosted)) {
+                if was_missing {
+                    Self::reset_coordinator(topic.name.as_str(), id.partition, out);
+                }
                 taken.push(PartitionDelta {
                     topic_id: id.topic_id,
                     topic,
