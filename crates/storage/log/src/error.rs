@@ -4,7 +4,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use milena_base::ErrorCode;
+use milena_base::{ErrorCode, reached};
 
 /// The disk failed. Unless the fault [may pass](Fault::may_pass), the log directory is offline from now on. A failed
 /// write or sync is never repeated as if the first one had changed nothing.
@@ -114,3 +114,14 @@ impl fmt::Display for Malformed {
 }
 
 impl std::error::Error for Malformed {}
+
+/// Returns whether the file was written. A full disk is no error.
+pub(crate) fn unless_full<T>(result: io::Result<T>) -> io::Result<bool> {
+    match result {
+        Err(error) if milena_disk::is_full(&error) => {
+            reached("the write of a file that can be rebuilt is deferred");
+            Ok(false)
+        }
+        other => other.map(|_| true),
+    }
+}

@@ -9,8 +9,8 @@
 //! Start at [`BatchHeader`] (the 61 bytes), [`batches`] (a buffer with batches) and [`check`] (a produce request). Only
 //! this crate can create a [`ValidBatch`], which a log can append.
 //!
-//! [`Batch::scan`] reads records in a fixed amount of memory, whatever they decompress to. [`Batch::records`] holds each
-//! record in memory.
+//! [`Batch::scan`] reads records in a fixed amount of memory, whatever they decompress to. [`Batch::records`] holds
+//! each record in memory.
 //!
 //! Producers cannot send message formats 0 and 1 any more, as in Kafka 4.
 #![forbid(unsafe_code)]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use milena_base::{Now, Offset};
 use milena_disk::{place, stage};
 
-use crate::error::Fault;
+use crate::error::{Fault, unless_full};
+use crate::log::Log;
 use crate::log::deferred::unless_fault_is_full;
-use crate::log::{Log, unless_full};
 use crate::names::{LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::partition_metadata;
 use crate::segment::Env;

@@ -6,25 +6,13 @@
 //! - [`Log::recovered_from`] does not pass a deferred write, so the next recovery rebuilds the file.
 //! - A log with deferred writes is not closed completely, so its directory gets no clean shutdown marker.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use milena_base::{Offset, reached};
+use milena_base::Offset;
 
-use crate::error::Fault;
+use crate::error::{Fault, unless_full};
 use crate::log::{Log, Shared};
-
-/// Returns whether the file was written. A full disk is no error.
-pub(crate) fn unless_full<T>(result: io::Result<T>) -> io::Result<bool> {
-    match result {
-        Err(error) if milena_disk::is_full(&error) => {
-            reached("the write of a file that can be rebuilt is deferred");
-            Ok(false)
-        }
-        other => other.map(|_| true),
-    }
-}
 
 /// Like [`unless_full`].
 pub(super) fn unless_fault_is_full(result: Result<(), Fault>) -> Result<bool, Fault> {

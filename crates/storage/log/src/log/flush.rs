@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use milena_base::{Instant, Offset, Plant, planted};
 use milena_disk::replace;
 
-use crate::error::Fault;
-use crate::log::{Log, Shared, unless_full};
+use crate::error::{Fault, unless_full};
+use crate::log::{Log, Shared};
 use crate::names::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::{Env, Segment};
 

@@ -34,7 +34,6 @@ use crate::reader::LogReader;
 use crate::segment::{Appender, Env, Segment};
 pub use append::LogAppended;
 pub use close::{Closed, Unsynced};
-pub(crate) use deferred::unless_full;
 pub use delete::{Dropped, Retained};
 pub use flush::Flush;
 pub use open::{OpenHints, Opened};

@@ -31,10 +31,10 @@ use milena_disk::{Disk, Generation, read_all};
 
 use crate::checkpoint::parse_epochs;
 use crate::epochs::LeaderEpochs;
-use crate::error::Fault;
+use crate::error::{Fault, unless_full};
 use crate::log::recover::{Rebuilt, epochs_of, load_producers, recover_segment};
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{Log, Segments, Shared, Tiers, Unflushed, Versions, unless_full};
+use crate::log::{Log, Segments, Shared, Tiers, Unflushed, Versions};
 use crate::names::{FileKind, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::options::LogOptions;
 use crate::partition_metadata;
@@ -285,8 +285,8 @@ impl LogLoader<'_> {
         is_loss
     }
 
-    /// Recovers a segment, and returns the number of bytes that were cut off. Its index entries may stay in memory if it
-    /// `is_unflushed`, because the next recovery then rebuilds them too.
+    /// Recovers a segment, and returns the number of bytes that were cut off. Its index entries may stay in memory if
+    /// it `is_unflushed`, because the next recovery then rebuilds them too.
     fn recover_at(&mut self, index: usize, is_unflushed: bool) -> io::Result<u64> {
         let segment = Arc::clone(&self.segments[index]);
         let (from, mut producers) = match self.producers_within(index)? {

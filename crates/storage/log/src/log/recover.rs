@@ -6,8 +6,9 @@ use std::sync::Arc;
 use milena_base::{Epoch, Now, Offset};
 
 use crate::epochs::LeaderEpochs;
+use crate::error::unless_full;
+use crate::log::Log;
 use crate::log::snapshots::ProducerSnapshots;
-use crate::log::{Log, unless_full};
 use crate::marker;
 use crate::options::LogOptions;
 use crate::producers::{ProducerBatch, ProducerState};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use milena_base::{Now, Offset, reached};
 
-use crate::error::Fault;
-use crate::log::{Flush, Log, Segments, unless_full};
+use crate::error::{Fault, unless_full};
+use crate::log::{Flush, Log, Segments};
 use crate::segment::{Appender, Segment};
 
 impl Log {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use milena_base::{Offset, Timestamp, reached};
 
-use crate::log::unless_full;
+use crate::error::unless_full;
 use crate::names::FileKind;
 use crate::options::LogOptions;
 use crate::segment::offset_index::{OffsetEntry, OffsetIndex};
