@@ -235,7 +235,12 @@ impl Publisher {
         } else {
             DirectoryKind::Deleted
         };
+        let is_unopened =
+            self.unopened.contains(id) || self.broker.partitions.lies_in(id).is_some();
         let Some(hosted) = self.broker.partitions.unhost(id) else {
+            if is_unopened {
+                self.retire_unopened(id, name, kind, now, out);
+            }
             return;
         };
         let begun = self.broker.partitions.begin_in(&hosted);
@@ -420,6 +425,12 @@ impl Publisher {
             let elected = LogEvent::Elected { shard, epoch };
             out.posts.extend(topics::tell_coordinator(topic, elected));
         }
+    }
+
+    /// Makes a coordinator drop a shard whose log was missing. A failed load is not repeated in the same epoch.
+    fn reset_coordinator(topic: &str, shard: i32, out: &mut Outbox) {
+        let resigned = LogEvent::Resigned { shard, epoch: None };
+        out.posts.extend(topics::tell_coordinator(topic, resigned));
     }
 
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records

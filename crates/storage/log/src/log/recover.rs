@@ -6,6 +6,7 @@ use std::sync::Arc;
 use milena_base::{Epoch, Now, Offset};
 
 use crate::epochs::LeaderEpochs;
+use crate::error::unless_full;
 use crate::log::Log;
 use crate::log::snapshots::ProducerSnapshots;
 use crate::marker;
@@ -176,7 +177,7 @@ impl Log {
             end,
             now,
         )?;
-        self.snapshots.take(&env, &self.producers)?;
+        unless_full(self.snapshots.take(&env, &self.producers))?;
         Ok(())
     }
 }

@@ -51,23 +51,27 @@ pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form:
             td.number { (record.partition) }
             td.number { (record.offset) }
             td { (time(record.timestamp)) }
-            td { (preview(key, form)) }
-            td { details {
-                summary {
-                    (outcome.map(badge).unwrap_or_default())
-                    @if !record.headers.is_empty() { span.badge { (many(record.headers.len(), "header")) } " " }
-                    (preview(value, form))
-                }
-                dl {
-                    @if key.is_some() { dt { "Key" } dd { (part(topic, record, "key", key, form)) } }
-                    dt { "Value" } dd { (part(topic, record, "value", value, form)) }
-                    @for header in &record.headers {
-                        dt { code { (header.name()) } }
-                        dd { (header.value.as_deref().map_or_else(null, |value| block(value, Form::Any))) }
+            @if let Some(bytes) = record.omitted_bytes {
+                td colspan="2" { "The record has " (bytes) " bytes after decompression, which is too large for the console." }
+            } @else {
+                td { (preview(key, form)) }
+                td { details {
+                    summary {
+                        (outcome.map(badge).unwrap_or_default())
+                        @if !record.headers.is_empty() { span.badge { (many(record.headers.len(), "header")) } " " }
+                        (preview(value, form))
                     }
-                    @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
-                }
-            } }
+                    dl {
+                        @if key.is_some() { dt { "Key" } dd { (part(topic, record, "key", key, form)) } }
+                        dt { "Value" } dd { (part(topic, record, "value", value, form)) }
+                        @for header in &record.headers {
+                            dt { code { (header.name()) } }
+                            dd { (header.value.as_deref().map_or_else(null, |value| block(value, Form::Any))) }
+                        }
+                        @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
+                    }
+                } }
+            }
         }
     }
 }
