@@ -1,4 +1,7 @@
 //! AlterShareGroupOffsets: resets the offsets of an empty share group. Creates the group if it does not exist.
+//!
+//! The reset raises the group epoch, which becomes the state epoch of the partitions. This fences the writes of a
+//! partition leader that still has the previous state (KIP-932, KAFKA-20910).
 
 use std::collections::BTreeSet;
 
@@ -49,6 +52,7 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
     ) -> Result<Write, Refusal> {
         let group = shard.share_group_for(&self.group_id, true)?;
         group.validate_delete()?;
+        let epoch = group.epoch + 1;
         let mut answer = AlterShareGroupOffsetsResponse::default();
         let (mut topics, mut partitions) = (NamedPartitions::new(), Vec::new());
         for topic in &self.topics {
@@ -60,7 +64,7 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
             for (partition, _) in accepted {
                 let of = TopicIdPartition::new(id, partition.partition_index);
                 let wish = StateOperation::Initialize {
-                    state_epoch: group.epoch,
+                    state_epoch: epoch,
                     start_offset: partition.start_offset,
                 };
                 of_topic.insert(partition.partition_index);
@@ -74,7 +78,10 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
         if partitions.is_empty() {
             return Ok(Write::new(Vec::new()).answer(ticket, answer));
         }
-        let records = vec![group.topics_record(with_initializing(&group.topics, topics))];
+        let records = vec![
+            group.epoch_record(epoch, group.metadata_hash),
+            group.topics_record(with_initializing(&group.topics, topics)),
+        ];
         let then = Then::Altered(ticket, answer);
         let write = shard.share.ask_after(&group.id, records, partitions, then);
         Ok(write.map_after(After::Share))
