@@ -38,6 +38,8 @@ pub struct Controller {
     pub(crate) cluster_id: String,
     /// Ids of the static voters; empty in a dynamic quorum.
     pub(crate) voters: Vec<i32>,
+    /// Ids of the latest voter set, committed or not.
+    pub(crate) latest_voters: Vec<i32>,
     pub(crate) bootstrap: Vec<VersionedRecord>,
     /// The configuration of this node with the dynamic values from the metadata.
     pub(crate) layers: Layers,
@@ -69,6 +71,7 @@ impl Controller {
             node_id: config.node_id().0,
             cluster_id: options.cluster_id,
             voters: config.voters().iter().map(|voter| voter.id.0).collect(),
+            latest_voters: Vec::new(),
             bootstrap: options.bootstrap,
             heartbeats: Heartbeats::new(Duration::ZERO, &image, Instant::ZERO),
             state: ControllerState::new(image, Offset::ZERO),
@@ -151,6 +154,11 @@ impl Controller {
     /// UpdateFeatures.
     pub fn set_static_because(&mut self, why: Option<String>) {
         self.static_because = why;
+    }
+
+    /// Sets the ids of the quorum's latest voter set. The owner calls this before UnregisterController.
+    pub fn set_latest_voters(&mut self, ids: Vec<i32>) {
+        self.latest_voters = ids;
     }
 
     /// Sets how many partitions the client of the next request may create and delete. The owner calls this before a request, and

@@ -54,6 +54,13 @@ impl Controller {
             let text = "Controller cannot unregister itself while it is active.";
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
+        // Without its registration, a feature could be raised to a level that the voter does not support (KAFKA-20865).
+        if self.latest_voters.contains(&controller_id) {
+            let text = format!(
+                "Cannot unregister controller {controller_id} because it is part of the voter set."
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
         let version = self.state.image.metadata_version();
         if !version.supports_controller_unregistration() {
             let text =

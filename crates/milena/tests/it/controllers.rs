@@ -216,14 +216,15 @@ fn what_several_nodes_refuse() {
     nodes[4].take().expect("it runs").stop();
     assert_eq!(unregister_broker(&mut wire, 5), ErrorCode::None);
     assert_eq!(unregister_broker(&mut wire, 5), unknown);
-    // A controller can also be unregistered, unless it is active.
+    // A voter cannot be unregistered, even if it is dead.
     let leader = describe(&broker).leader_id;
     let other = leader % 3 + 1;
     nodes[other as usize - 1].take().expect("it runs").kill();
     let refused = unregister_controller(&mut wire, leader);
     assert_eq!(refused, ErrorCode::InvalidRequest);
-    assert_eq!(unregister_controller(&mut wire, other), ErrorCode::None);
     let refused = unregister_controller(&mut wire, other);
+    assert_eq!(refused, ErrorCode::InvalidRequest);
+    let refused = unregister_controller(&mut wire, 9);
     assert_eq!(refused, ErrorCode::ControllerIdNotRegistered);
     println!("refusals: 7");
 }

@@ -447,6 +447,10 @@ impl Quorum {
                     let why = self.raft.dynamic_voters().err();
                     self.controller.set_static_because(why);
                 }
+                if let ControllerRequest::UnregisterController(_) = &**request {
+                    let voters = self.raft.voters().ids().map(|id| id.0);
+                    self.controller.set_latest_voters(voters.collect());
+                }
                 if let ControllerRequest::BrokerRegistration(request) = &**request {
                     context.earlier_hung_up = self.probes.has_hung_up(request.broker_id);
                 }
