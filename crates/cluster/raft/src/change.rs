@@ -27,6 +27,16 @@ pub(crate) struct VoterChange {
     pub written: Option<Offset>,
 }
 
+/// A voter's update that waits for a response from its new endpoint.
+#[derive(Debug)]
+pub(crate) struct EndpointCheck {
+    pub voter: Voter,
+    /// Identifies the pending request. It is `None` once the response was sent.
+    pub token: Option<u64>,
+    /// When the request fails with REQUEST_TIMED_OUT.
+    pub respond_at: Instant,
+}
+
 impl VoterChange {
     /// Sends the response, unless it was already sent.
     pub fn answer(&mut self, error: ErrorCode, message: Option<String>, out: &mut Vec<Effect>) {

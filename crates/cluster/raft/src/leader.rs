@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::{BrokerId, Epoch, Instant, Now, Offset, Plant, Timestamp, planted};
 
-use crate::change::VoterChange;
+use crate::change::{EndpointCheck, VoterChange};
 use crate::voters::{ReplicaKey, Voter, VoterSet};
 
 /// An observer is removed if it has not fetched for this long.
@@ -81,6 +81,7 @@ pub(crate) struct Leader {
     pub reported: BTreeMap<BrokerId, Voter>,
     /// The voter change that is in progress.
     pub change: Option<VoterChange>,
+    pub endpoint_checks: BTreeMap<BrokerId, EndpointCheck>,
 }
 
 impl Leader {
@@ -118,6 +119,7 @@ impl Leader {
             begin_quorum_timeout: fetch_timeout / 2,
             reported: BTreeMap::new(),
             change: None,
+            endpoint_checks: BTreeMap::new(),
         }
     }
 

@@ -36,6 +36,9 @@ const DIFFERENCES: &str = "\
 | `kafka-topics --delete --topic orders.eu` | also deletes `orders-eu` | treats a valid topic name as a literal; `(orders.eu)` is the pattern |
 | A tool lost records, reset no offset or failed to delete records | exits with 0 | exits with 1 |
 | An idle fetch session | stays until the cache is full | expires after ten minutes; its client opens a new one |
+| A voter reports an endpoint that does not respond | stores it | keeps the previous endpoint, and logs the problem |
+| A current voter is unregistered | succeeds | returns INVALID_REQUEST |
+| The offsets of a share group are reset | keeps the group epoch | raises it, which fences writes of the previous state |
 | The high watermark while a follower joins the ISR | waits until the follower lags | waits for a few of its fetches |
 | The first assignment in a new share group | arrives with the next heartbeat, after 5 s | arrives after half a second |
 | The start offset of a new share group | moves with each new leader until a record is acknowledged | is stored first |

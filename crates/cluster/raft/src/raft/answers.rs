@@ -93,6 +93,7 @@ impl Raft {
                 self.on_vote_unanswered(from, why);
                 self.on_leader_unanswered(from, why, now);
                 self.on_new_voter_unanswered(from, out);
+                self.on_endpoint_checked(from, false, now, out)?;
                 true
             }
         };

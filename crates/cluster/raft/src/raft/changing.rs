@@ -1,4 +1,4 @@
-//! Voter set changes on the leader: AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853).
+//! Voter set changes on the leader: AddRaftVoter and RemoveRaftVoter (KIP-853).
 //!
 //! # One change at a time
 //!
@@ -18,10 +18,9 @@
 //! RemoveRaftVoter starts at step 2. A leader that removes itself continues to lead until step 3, without counting
 //! towards the majority, and then resigns.
 
-use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset, reached};
+use milena_base::{BrokerId, ErrorCode, Now, Offset, reached};
 use milena_protocol::{
     AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, RemoveRaftVoterRequest,
-    UpdateRaftVoterRequest, UpdateRaftVoterResponse, update_raft_voter_response,
 };
 
 use super::Raft;
@@ -157,7 +156,7 @@ impl Raft {
     }
 
     /// The voter set, if it can change now.
-    fn changeable(&self, what: &str) -> Result<&VoterSet, VoterRefusal> {
+    pub(super) fn changeable(&self, what: &str) -> Result<&VoterSet, VoterRefusal> {
         let late = |why: String| because(ErrorCode::RequestTimedOut, why);
         let Role::Leader(leader) = &self.role else {
             return Err((ErrorCode::NotLeaderOrFollower, None));
@@ -207,6 +206,7 @@ impl Raft {
             change.written.is_none()
                 && matches!(&change.kind, ChangeKind::Add(voter) if voter.key.id == from)
         }) else {
+            self.on_endpoint_checked(from, response.error_code == 0, now, out)?;
             return Ok(true);
         };
         match self.voters_with(&change, response, now) {
@@ -328,68 +328,6 @@ impl Raft {
         })
     }
 
-    /// A voter reports its addresses and supported `kraft.version`s. The response is immediate.
-    pub(super) fn on_update_voter(
-        &mut self,
-        request: &UpdateRaftVoterRequest,
-        now: Now,
-        out: &mut Vec<Effect>,
-    ) -> Result<UpdateRaftVoterResponse, Fault> {
-        let code = match self.voters_updated(request) {
-            Ok(voters) => {
-                if voters != *self.control.voters() {
-                    self.write_voters(&voters, now, out)?;
-                }
-                let voter = updated_voter(request);
-                if let Role::Leader(leader) = &mut self.role {
-                    leader.on_contact(voter.key, now.mono);
-                    leader.reported.insert(voter.key.id, voter);
-                }
-                ErrorCode::None
-            }
-            Err(code) => code,
-        };
-        let (leader_id, leader_epoch) = self.leader_fields();
-        let mut leader = update_raft_voter_response::CurrentLeader {
-            leader_id,
-            leader_epoch,
-            ..Default::default()
-        };
-        if let Some(peer) = self.leader_peer() {
-            leader.host = peer.host.into();
-            leader.port = peer.port.into();
-        }
-        Ok(UpdateRaftVoterResponse {
-            error_code: code.code(),
-            current_leader: leader,
-            ..UpdateRaftVoterResponse::default()
-        })
-    }
-
-    fn voters_updated(&self, request: &UpdateRaftVoterRequest) -> Result<VoterSet, ErrorCode> {
-        self.check_cluster(request.cluster_id.as_deref())?;
-        let epoch = Epoch(request.current_leader_epoch);
-        if let Some(error) = self.refuse_to_follower(epoch) {
-            return Err(error);
-        }
-        let voter = updated_voter(request);
-        let range = voter.kraft_versions;
-        let version = self.control.kraft_version();
-        let reachable = self.peer_of(&voter).is_some();
-        let supports = 0 <= range.0 && range.0 <= version && version <= range.1;
-        if request.voter_id < 0 || voter.key.directory.is_none() || !reachable || !supports {
-            return Err(ErrorCode::InvalidRequest);
-        }
-        if version == 0 {
-            // In `kraft.version` 0 there is no record with the voters.
-            let known = self.control.voters().contains(voter.key);
-            let voters = known.then(|| self.control.voters().clone());
-            return voters.ok_or(ErrorCode::VoterNotFound);
-        }
-        let voters = self.changeable("updating").map_err(|(code, _)| code)?;
-        voters.with_updated(voter).ok_or(ErrorCode::VoterNotFound)
-    }
-
     /// The voter set for `kraft.version` 1, which makes this quorum a dynamic one. An error if a voter has not reported
     /// its directory id yet.
     pub fn dynamic_voters(&self) -> Result<VoterSet, String> {
@@ -437,7 +375,7 @@ impl Raft {
     }
 
     /// Appends a voter set record and returns its offset. The set takes effect immediately, before it is committed.
-    fn write_voters(
+    pub(super) fn write_voters(
         &mut self,
         voters: &VoterSet,
         now: Now,
@@ -488,7 +426,7 @@ impl Raft {
         committed && !self.is_voter()
     }
 
-    fn peer_of(&self, voter: &Voter) -> Option<Peer> {
+    pub(super) fn peer_of(&self, voter: &Voter) -> Option<Peer> {
         let mut endpoints = voter.endpoints.iter();
         let endpoint = endpoints.find(|endpoint| endpoint.name == self.config.listener)?;
         Some(Peer {
@@ -499,21 +437,7 @@ impl Raft {
     }
 }
 
-fn updated_voter(request: &UpdateRaftVoterRequest) -> Voter {
-    let listeners = request.listeners.iter();
-    let endpoints = listeners.map(|l| endpoint(l.name.as_str(), l.host.as_str(), l.port));
-    let supported = &request.kraft_version_feature;
-    Voter {
-        key: ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id),
-        endpoints: endpoints.collect(),
-        kraft_versions: (
-            supported.min_supported_version,
-            supported.max_supported_version,
-        ),
-    }
-}
-
-fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
+pub(super) fn endpoint(name: &str, host: &str, port: u16) -> Endpoint {
     Endpoint {
         name: name.to_owned(),
         host: host.to_owned(),
@@ -529,7 +453,7 @@ fn endpoints_text(endpoints: &[Endpoint]) -> String {
     endpoints.join(", ")
 }
 
-fn api_versions_request() -> RaftRequest {
+pub(super) fn api_versions_request() -> RaftRequest {
     RaftRequest::ApiVersions(ApiVersionsRequest {
         client_software_name: "milena".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),

@@ -12,6 +12,7 @@ mod leading;
 mod listeners;
 mod superseded;
 mod timers;
+mod updating;
 
 use std::time::Duration;
 
@@ -435,6 +436,7 @@ impl Raft {
         {
             change.answer(ErrorCode::NotLeaderOrFollower, None, out);
         }
+        self.fail_updates(|_| true, ErrorCode::NotLeaderOrFollower, out);
         let state = role.quorum_state(self.epoch, self.config.node);
         self.role = role;
         self.peers.reset();
@@ -536,7 +538,7 @@ impl Raft {
                 return self.on_remove_voter(token, &request, now, out);
             }
             RaftRequest::UpdateRaftVoter(request) => {
-                RaftResponse::UpdateRaftVoter(self.on_update_voter(&request, now, out)?)
+                return self.on_update_voter(token, &request, now, out);
             }
             // ApiVersions is handled by the node's listener.
             RaftRequest::ApiVersions(_) => return Ok(()),

@@ -50,7 +50,12 @@ impl Raft {
                 role.fetch_at.min(next)
             }
             Role::Leader(role) => {
-                let change = role.change.as_ref().map(|change| change.until);
+                let updates = role
+                    .endpoint_checks
+                    .values()
+                    .filter(|check| check.token.is_some());
+                let change = role.change.iter().map(|change| change.until);
+                let change = change.chain(updates.map(|check| check.respond_at)).min();
                 let others = if role.needs_others() {
                     role.check_quorum_at.min(role.begin_quorum_at)
                 } else {
@@ -163,6 +168,7 @@ impl Raft {
 
     fn poll_leader(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<bool, Fault> {
         self.expire_change(now, out);
+        self.expire_updates(now, out);
         let removed = self.is_removed() && !planted(Plant::Kafka17608);
         self.has_voted |= removed;
         let Role::Leader(role) = &mut self.role else {

@@ -1,7 +1,7 @@
 //! Messages between replicas, as text.
 
 use milena_protocol::{ApiVersionsResponse, api_versions_response};
-use milena_raft::{Endpoint, RaftRequest};
+use milena_raft::{Endpoint, Peer, RaftRequest};
 
 /// The controller listener of a node.
 pub fn endpoint(id: i32) -> Endpoint {
@@ -9,6 +9,17 @@ pub fn endpoint(id: i32) -> Endpoint {
         name: "CONTROLLER".into(),
         host: format!("n{id}"),
         port: 9093,
+    }
+}
+
+/// A port on which connections fail.
+const CLOSED_PORT: u16 = 1;
+
+/// The node that listens at this address, or 0 if none does.
+pub fn node_at(peer: &Peer) -> i32 {
+    match peer.port {
+        CLOSED_PORT => 0,
+        _ => peer.host.trim_start_matches('n').parse().unwrap(),
     }
 }
 

@@ -15,7 +15,7 @@ use milena_raft::{
 use milena_testkit::Command;
 
 use crate::memory_log::{Disk, MemoryLog};
-use crate::words::{endpoint, request_text, supports_reconfiguration};
+use crate::words::{endpoint, node_at, request_text, supports_reconfiguration};
 
 const LATENCY: Duration = Duration::from_millis(1);
 const STEPS_MAX: usize = 200_000;
@@ -54,8 +54,8 @@ pub struct World {
     trace: bool,
     /// Nodes whose flushes are delayed.
     held: BTreeSet<i32>,
-    /// Nodes whose address changes at their next start.
-    moved: BTreeSet<i32>,
+    /// The ports that nodes advertise from their next start.
+    moved: BTreeMap<i32, u16>,
     /// Whether a connection to a dead node is refused instead of timing out.
     refuses: bool,
     /// `controller.quorum.auto.join.voters.odd`.
@@ -94,7 +94,7 @@ impl World {
             cut: BTreeSet::new(),
             trace: false,
             held: BTreeSet::new(),
-            moved: BTreeSet::new(),
+            moved: BTreeMap::new(),
             refuses: false,
             keeps_odd: false,
             refused: BTreeSet::new(),
@@ -144,7 +144,7 @@ impl World {
             }
             "linger" => self.linger = Duration::from_millis(command.millis(&command.words()[0])),
             "join" => self.start_to_join(command.word(0)),
-            "move" => self.moved.extend([command.word::<i32>(0)]),
+            "move" => _ = self.moved.insert(command.word(0), command.get("port")),
             "copy-disk" => self.copy_disk(command.word(0)),
             "put-back" => self.put_back(command.word(0)),
             "lose-disk" => self.lose_disk(command.word(0)),
@@ -238,8 +238,8 @@ impl World {
         }
         let mut config = RaftConfig::new(BrokerId(id), self.directory(id), "cluster");
         config.endpoints = vec![endpoint(id)];
-        if self.moved.contains(&id) {
-            config.endpoints[0].port = 9999;
+        if let Some(port) = self.moved.get(&id) {
+            config.endpoints[0].port = *port;
         }
         config.auto_join = auto_join;
         config.auto_join_voters_max = 3;
@@ -349,10 +349,9 @@ impl World {
                         id,
                         &format!("send {} to {}", request_text(&request), to.host),
                     );
-                    let target: i32 = to.host.trim_start_matches('n').parse().unwrap();
                     self.post(
                         id,
-                        target,
+                        node_at(&to),
                         Mail::Request {
                             from: id,
                             correlation,

@@ -51,7 +51,10 @@ impl RaftCalls {
     ) {
         // Either address may be stale, so switch to the other one after a failure.
         let peer = to.id.0;
-        let told = told(peer, controllers).filter(|_| !self.elsewhere.contains(&peer));
+        // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
+        let is_fixed =
+            matches!(request, RaftRequest::ApiVersions(_)) || self.elsewhere.contains(&peer);
+        let told = told(peer, controllers).filter(|_| !is_fixed);
         let is_told = told.is_some();
         let (host, port) = told.cloned().unwrap_or((to.host, to.port));
         let call = PeerCall {
