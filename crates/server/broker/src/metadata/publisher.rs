@@ -18,6 +18,7 @@
 
 mod again;
 mod ahead;
+mod configs;
 mod elections;
 mod first;
 mod logs;
@@ -34,8 +35,7 @@ use milena_base::{
 use milena_config::TopicSettings;
 use milena_log::names::DirectoryKind;
 use milena_metadata::{
-    ConfigResource, Delta, Image, LeaderRecoveryState, Loader, Partition as Assigned,
-    PartitionDelta,
+    Delta, Image, LeaderRecoveryState, Loader, Partition as Assigned, PartitionDelta,
 };
 use milena_protocol::Str;
 use milena_replica::Assignment;
@@ -48,10 +48,9 @@ use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
 use crate::events::replication::{FollowersEvent, Following, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
-use crate::events::upkeep::{Chore, CleanerEvent, MovesEvent};
+use crate::events::upkeep::{Chore, MovesEvent};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
-use crate::view::topic_rules;
 use crate::view::topics;
 
 /// The mailbox that applies committed metadata to this broker.
@@ -69,6 +68,8 @@ pub struct Publisher {
     ahead: BTreeMap<TopicIdPartition, (usize, ahead::Opened)>,
     /// The topic that was looked up last, while one delta is published.
     topic: Option<(String, Arc<TopicSettings>)>,
+    /// The number of partitions in each log directory, once a placement of the current delta has needed it.
+    dir_sizes: Vec<usize>,
     unopened: again::Unopened,
     /// Directories that were set aside since the last log line about them.
     strays: Vec<PathBuf>,
@@ -89,6 +90,7 @@ impl Publisher {
             caught_up: false,
             ahead: BTreeMap::new(),
             topic: None,
+            dir_sizes: Vec::new(),
             unopened: again::Unopened::default(),
             strays: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
@@ -121,6 +123,7 @@ impl Publisher {
             }
         }
         self.ahead.clear();
+        self.dir_sizes.clear();
         self.broker.view.set_image(image.clone());
         self.tell_of_roles(delta.partitions(), now, out);
         self.tell_groups_of_topics(delta, out);
@@ -278,58 +281,6 @@ impl Publisher {
                 self.missing_from_snapshot.insert(id);
             }
         }
-    }
-
-    /// Applies changed topic configs to their logs.
-    fn reconfigure(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
-        let image = delta.image();
-        let broker_wide = |r: &ConfigResource| r.kind == ConfigResource::BROKER;
-        let all = delta.changes().configs.iter().any(broker_wide);
-        if all {
-            self.broker.view.relayer(image);
-            self.broker
-                .partitions
-                .throttles
-                .set_rates(self.broker.view.layers().current());
-            self.broker.partitions.set_cordoned_dirs();
-            out.post(FollowersEvent::Reconfigured);
-            out.post(CleanerEvent::Reconfigured);
-        }
-        if delta.changes().configs.is_empty() {
-            return;
-        }
-        for (id, hosted) in self.broker.partitions.all_hosted() {
-            let name = &hosted.partition.name.topic;
-            let mine = ConfigResource::topic(name);
-            if !all && !delta.changes().configs.contains(&mine) {
-                continue;
-            }
-            if image.topics.get(id.topic_id).is_none() {
-                continue;
-            }
-            if self.broker.partitions.is_silent(&hosted) {
-                self.unopened.leave(id, now)
-            } else {
-                self.configure(image, id, &hosted, out)
-            }
-        }
-    }
-
-    fn configure(
-        &mut self,
-        image: &Image,
-        id: TopicIdPartition,
-        hosted: &Hosted,
-        out: &mut Outbox,
-    ) {
-        let settings = self.settings(image, &hosted.partition.name.topic);
-        let least = settings.min_insync_replicas;
-        if hosted.partition.set_min_insync(least) {
-            self.broker.waiting.high_watermark_moved(id, hosted, out);
-        }
-        hosted.set_rules(topic_rules::rules(&settings, id.partition, self.me()));
-        let options = self.broker.view.log_options(&settings, id);
-        hosted.partition.with_log(|log| log.set_options(options));
     }
 
     /// Notifies the mailboxes that depend on this broker's roles, after the roles are applied.

@@ -301,6 +301,7 @@ impl Partitions {
         partition: &TopicPartition,
         topic: Uuid,
         assigned: Uuid,
+        sizes: &mut Vec<usize>,
     ) -> Result<Option<usize>, Fault> {
         let dirs = &self.dirs;
         let preferred = dirs.take_preferred(partition, topic);
@@ -323,24 +324,21 @@ impl Partitions {
             reached("a replica lies in a directory that has failed");
             return Ok(None); // a new log would duplicate the one in a directory that may come back
         }
-        Ok(preferred.or(assigned).or_else(|| self.emptiest()))
+        Ok(preferred.or(assigned).or_else(|| self.emptiest(sizes)))
     }
 
     /// The online directory with the fewest partitions. A cordoned one is chosen only if there is no other.
-    fn emptiest(&self) -> Option<usize> {
+    /// `sizes` holds the number of partitions in each directory. If it is empty, they are counted first.
+    fn emptiest(&self, sizes: &mut Vec<usize>) -> Option<usize> {
         let dirs = &self.dirs.dirs;
-        let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
-        if dirs.len() > 1 {
+        if sizes.is_empty() {
+            sizes.resize(dirs.len(), 0);
             let open = self.all_open().into_iter().map(|(_, hosted)| hosted.dir());
-            for dir in open.chain(self.unopened.dirs()) {
-                *counts.entry(dir).or_default() += 1;
-            }
+            open.chain(self.unopened.dirs())
+                .for_each(|dir| sizes[dir] += 1);
         }
         let online = (0..dirs.len()).filter(|i| !dirs[*i].is_offline());
-        online.min_by_key(|i| {
-            let count = counts.get(i).copied().unwrap_or(0);
-            (dirs[*i].is_cordoned(), count)
-        })
+        online.min_by_key(|i| (dirs[*i].is_cordoned(), sizes[*i]))
     }
 
     /// Takes the directory of a failed file and all its partitions offline until the next restart.

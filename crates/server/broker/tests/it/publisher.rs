@@ -13,6 +13,8 @@ use milena_metadata::Provenance;
 use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
+use crate::keys::{create_at, set};
+use crate::lone::Lone;
 use crate::replica::{CLUSTER, at};
 use crate::start::NODE;
 
@@ -120,4 +122,39 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
             dir.display()
         );
     }
+}
+
+#[test]
+fn a_config_change_reconfigures_only_the_partitions_that_it_can_affect() {
+    let mut lone = Lone::start("");
+    for name in ["a", "b"] {
+        create_at(&mut lone, name, 2, &[1]);
+    }
+    let on = lone.connect();
+    let mut reconfigured = |kind, resource, key, value: &str| {
+        let all = lone.parts.broker.partitions.all_open();
+        let before: Vec<_> = all
+            .into_iter()
+            .map(|(_, hosted)| (hosted.rules(), hosted))
+            .collect();
+        set(&mut lone, on, kind, resource, key, value.to_owned());
+        let changed = before
+            .iter()
+            .filter(|(rules, hosted)| !Arc::ptr_eq(rules, &hosted.rules()));
+        let mut names: Vec<_> = changed
+            .map(|(_, hosted)| hosted.partition.name.to_string())
+            .collect();
+        names.sort();
+        names.join(" ")
+    };
+    assert_eq!(reconfigured(2, "a", "max.message.bytes", "5000"), "a-0 a-1");
+    assert_eq!(reconfigured(2, "a", "retention.on.full", "true"), "");
+    assert_eq!(
+        reconfigured(4, "1", "leader.replication.throttled.rate", "5000"),
+        ""
+    );
+    assert_eq!(
+        reconfigured(4, "", "message.max.bytes", "6000"),
+        "a-0 a-1 b-0 b-1"
+    );
 }

@@ -82,6 +82,7 @@ impl Publisher {
                 });
             }
         }
+        self.dir_sizes.clear();
         self.tell_of_roles(taken.into_iter(), now, out);
     }
 }

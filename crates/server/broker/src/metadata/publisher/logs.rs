@@ -49,7 +49,11 @@ impl Publisher {
         let wanted = assigned.directory(self.me().0).unwrap_or(Uuid::ZERO);
         let settings = self.settings(image, &name.topic);
         let options = self.broker.view.log_options(&settings, id);
-        let placed = self.broker.partitions.place(name, id.topic_id, wanted);
+        let sizes = &mut self.dir_sizes;
+        let placed = self
+            .broker
+            .partitions
+            .place(name, id.topic_id, wanted, sizes);
         let opened = placed.and_then(|index| match index {
             Some(index) => Ok(Some((index, self.open_log(index, id, name, options, now)?))),
             None => Ok(None), // as it was when the directory failed
@@ -82,6 +86,9 @@ impl Publisher {
                 .take_up(id, name, index, opened, &settings),
         );
         self.broker.partitions.host(id, hosted.clone());
+        if let Some(size) = self.dir_sizes.get_mut(index) {
+            *size += 1;
+        }
         if wanted != self.broker.partitions.dirs.get(index).id {
             out.post(MovesEvent::TellDirectory(id));
         }

@@ -1,0 +1,129 @@
+//! Applies changed configs. A change visits only the partitions that it can affect.
+
+use milena_base::{Now, TopicIdPartition};
+use milena_config::OwnKey;
+use milena_metadata::{ConfigResource, Delta, Image};
+
+use super::Publisher;
+use crate::events::replication::FollowersEvent;
+use crate::events::reply::Outbox;
+use crate::events::upkeep::CleanerEvent;
+use crate::partitions::hosted::Hosted;
+use crate::partitions::unopened::UnopenedLog;
+use crate::view::topic_rules;
+
+/// Broker keys that reassignments and drains change, and that no log depends on.
+const KEYS_WITHOUT_EFFECT_ON_LOGS: [&str; 4] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+    "cordoned.log.dirs",
+];
+
+impl Publisher {
+    pub(super) fn reconfigure(&mut self, delta: &Delta, now: Now, out: &mut Outbox) {
+        let (image, changed) = (delta.image(), &delta.changes().configs);
+        if changed.is_empty() {
+            return;
+        }
+        let own = [
+            ConfigResource::default_broker(),
+            ConfigResource::broker(self.me().0),
+        ];
+        if own.iter().any(|resource| changed.contains(resource)) {
+            self.reconfigure_broker(image, out);
+        }
+        let ids = if own.iter().any(|resource| may_affect_logs(delta, resource)) {
+            self.all_partitions()
+        } else {
+            partitions_of_changed_topics(delta)
+        };
+        for id in ids {
+            self.reconfigure_partition(image, id, now, out);
+        }
+    }
+
+    fn reconfigure_broker(&self, image: &Image, out: &mut Outbox) {
+        let (view, partitions) = (&self.broker.view, &self.broker.partitions);
+        view.relayer(image);
+        partitions.throttles.set_rates(view.layers().current());
+        partitions.set_cordoned_dirs();
+        out.post(FollowersEvent::Reconfigured);
+        out.post(CleanerEvent::Reconfigured);
+    }
+
+    fn all_partitions(&self) -> Vec<TopicIdPartition> {
+        // In this order, a log that is opened meanwhile is in at least one list.
+        let mut ids = self.broker.partitions.unopened.all();
+        let open = self.broker.partitions.all_open();
+        ids.extend(open.into_iter().map(|(id, _)| id));
+        ids.sort();
+        ids.dedup();
+        ids
+    }
+
+    /// Does nothing if this broker has no replica of the partition. A log that is not open yet stays closed.
+    fn reconfigure_partition(
+        &mut self,
+        image: &Image,
+        id: TopicIdPartition,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let Some(topic) = image.topics.get(id.topic_id) else {
+            return;
+        };
+        let partitions = self.broker.partitions.clone();
+        let settings = |log: &mut UnopenedLog| log.settings = self.settings(image, &topic.name);
+        if partitions.unopened.with(id, settings).is_some() {
+            return;
+        }
+        match partitions.hosted_open(id) {
+            Some(hosted) if partitions.is_silent(&hosted) => self.unopened.leave(id, now),
+            Some(hosted) => self.configure(image, id, &hosted, out),
+            None => {}
+        }
+    }
+
+    pub(super) fn configure(
+        &mut self,
+        image: &Image,
+        id: TopicIdPartition,
+        hosted: &Hosted,
+        out: &mut Outbox,
+    ) {
+        let settings = self.settings(image, &hosted.partition.name.topic);
+        if hosted
+            .partition
+            .set_min_insync(settings.min_insync_replicas)
+        {
+            self.broker.waiting.high_watermark_moved(id, hosted, out);
+        }
+        hosted.set_rules(topic_rules::rules(&settings, id.partition, self.me()));
+        let options = self.broker.view.log_options(&settings, id);
+        hosted.partition.with_log(|log| log.set_options(options));
+    }
+}
+
+/// Whether a key of this broker resource has changed that may be a default of topics. Milena's own keys of topics and
+/// groups are stored with the default broker configs, but are read from the metadata when they are needed.
+fn may_affect_logs(delta: &Delta, resource: &ConfigResource) -> bool {
+    let [old, new] = [delta.base(), delta.image()].map(|image| image.configs.get(resource));
+    let mut keys = old.keys().chain(new.keys());
+    keys.any(|key| {
+        old.get(key) != new.get(key)
+            && !KEYS_WITHOUT_EFFECT_ON_LOGS.contains(&key.as_str())
+            && OwnKey::parse_stored(key).is_none()
+    })
+}
+
+fn partitions_of_changed_topics(delta: &Delta) -> Vec<TopicIdPartition> {
+    let resources = delta.changes().configs.iter();
+    let resources = resources.filter(|resource| resource.kind == ConfigResource::TOPIC);
+    let topics = resources.filter_map(|resource| delta.image().topics.named(&resource.name));
+    let ids = topics.flat_map(|topic| {
+        let indexes = topic.partitions.keys();
+        indexes.map(|index| TopicIdPartition::new(topic.id, *index))
+    });
+    ids.collect()
+}
