@@ -46,8 +46,7 @@ pub enum CatchUpEvent {
 pub enum InSyncEvent {
     /// A follower has caught up, or a leader must report that it has recovered.
     Look(TopicIdPartition),
-    Answered(Box<AlterPartitionResponse>),
-    /// The request failed, or its outcome is unknown.
-    Unanswered,
+    /// The response to the AlterPartition request with this number.
+    Answered(u64, Box<AlterPartitionResponse>),
     Stop,
 }

@@ -28,14 +28,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The request timeout.
 const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
-/// Routes the response to this mailbox.
+/// Routes the response to this mailbox, with the number of its request.
 #[derive(Debug)]
-struct ToInSync;
+struct ToInSync(u64);
 
 impl Then for ToInSync {
     fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox) {
         if let ControllerAnswer::AlterPartition(body) = answer {
-            out.post(InSyncEvent::Answered(Box::new(body)));
+            out.post(InSyncEvent::Answered(self.0, Box::new(body)));
         }
     }
 }
@@ -50,6 +50,8 @@ pub struct InSync {
     held_back: BTreeSet<(Instant, TopicIdPartition)>,
     /// The in-flight AlterPartition request and its deadline.
     in_flight: Option<(Proposals, Instant)>,
+    /// The number of the latest request.
+    request_number: u64,
     not_before: Instant,
     next_sweep: Instant,
     stopped: bool,
@@ -63,6 +65,7 @@ impl InSync {
             waiting: BTreeMap::new(),
             held_back: BTreeSet::new(),
             in_flight: None,
+            request_number: 0,
             not_before: Instant::ZERO,
             next_sweep,
             stopped: false,
@@ -154,9 +157,9 @@ impl InSync {
         }
         let request = request(&broker.view, &proposals);
         self.in_flight = Some((proposals, now.mono + ANSWER_WAIT));
-        self.broker
-            .view
-            .ask_controller(request, Some(Arc::new(ToInSync)), out);
+        self.request_number += 1;
+        let then = Arc::new(ToInSync(self.request_number));
+        self.broker.view.ask_controller(request, Some(then), out);
     }
 
     fn answered(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {
@@ -292,8 +295,9 @@ impl Mailbox for InSync {
     fn step(&mut self, event: InSyncEvent, now: Now, out: &mut Outbox) {
         match event {
             InSyncEvent::Look(id) => self.look(id, now, out),
-            InSyncEvent::Answered(response) => self.answered(&response, now, out),
-            InSyncEvent::Unanswered => self.give_up(now),
+            // A late response to an earlier request would end a proposal that the controller can still commit.
+            InSyncEvent::Answered(number, _) if number != self.request_number => {}
+            InSyncEvent::Answered(_, response) => self.answered(&response, now, out),
             InSyncEvent::Stop => self.stopped = true,
         }
         self.send(now, out);
