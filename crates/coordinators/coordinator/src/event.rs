@@ -32,7 +32,7 @@ pub enum Event {
         shard: i32,
         result: Result<Offset, ErrorCode>,
     },
-    /// The high watermark is now `offset`.
+    /// The high watermark is now `offset`. It must have been read while this node led in the shard's epoch.
     HighWatermark { shard: i32, offset: Offset },
     /// Time has passed; see [`crate::Front::next_deadline`].
     Tick,

@@ -143,11 +143,20 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
+    /// The offset below which a loaded shard treats its records as committed.
+    pub fn committed_offset(&self, shard: i32) -> Option<Offset> {
+        match &self.shards.get(&shard)?.stage {
+            Stage::Active(slot) => Some(slot.committed_offset()),
+            Stage::Loading(_) | Stage::Failed => None,
+        }
+    }
+
     /// Keep a shard that is loaded or loading. If there had been another leader in between, [`Event::Resigned`] would
-    /// have dropped it.
+    /// have dropped it. A failed load is repeated in the same epoch too, because the log may not have been open yet.
     fn elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<Output<S::Task>>) {
         if let Some(led) = self.shards.get_mut(&shard) {
-            if epoch <= led.epoch {
+            let has_failed = matches!(led.stage, Stage::Failed);
+            if epoch < led.epoch || (epoch == led.epoch && !has_failed) {
                 return;
             }
             if let Stage::Active(_) = led.stage {

@@ -125,6 +125,10 @@ impl<S: Shard> Slot<S> {
         self.committed.clone().unwrap_or_else(at_once)
     }
 
+    pub(crate) fn committed_offset(&self) -> Offset {
+        self.high_watermark.min(self.written)
+    }
+
     // Loading.
 
     /// Replays records of the log. The state before the first uncommitted record is kept as the committed state.

@@ -55,6 +55,8 @@ pub enum Plant {
     Kafka10080,
     /// The epoch that ends a transaction takes effect even though its append failed.
     Kafka9666,
+    /// A coordinator reads the high watermark without its leader epoch, after it has lost the partition.
+    Kafka20634,
     /// The first replica to return becomes leader, regardless of how much of its log remains.
     LessMayLead,
     /// The share coordinator writes a snapshot without compacting it or checking its size.
@@ -83,7 +85,7 @@ pub enum Plant {
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 37] = [
+    pub const ALL: [Plant; 38] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -94,6 +96,7 @@ impl Plant {
         Plant::Kafka3968,
         Plant::OfflineReplicaBlocks,
         Plant::EmptiedLogLoses,
+        Plant::Kafka20634,
         Plant::Kip966,
         Plant::Kafka10471,
         Plant::Kafka12153,
@@ -151,6 +154,7 @@ impl Plant {
             Plant::Kafka17754 => "KAFKA-17754",
             Plant::Kafka10080 => "KAFKA-10080",
             Plant::Kafka9666 => "KAFKA-9666",
+            Plant::Kafka20634 => "KAFKA-20634",
             Plant::LessMayLead => "less-may-lead",
             Plant::OversizedSnapshot => "oversized-snapshot",
             Plant::OldLogStart => "old-log-start",

@@ -161,6 +161,12 @@ impl Partition {
         Ok(self.advance_high_watermark(&mut inner))
     }
 
+    /// Whether the batch is committed in the leader epoch of its append. It takes no lock.
+    pub fn is_committed(&self, appended: &Appended) -> bool {
+        let high_watermark = self.high_watermark_in(appended.leader_epoch);
+        high_watermark.is_some_and(|offset| offset >= appended.end)
+    }
+
     /// The result of an acks=all produce, or `None` while it is still waiting. `end` and `leader_epoch` come from its
     /// append. Fails with NOT_LEADER_OR_FOLLOWER if the leader epoch has changed, and with
     /// NOT_ENOUGH_REPLICAS_AFTER_APPEND if the ISR has become too small.

@@ -58,11 +58,24 @@ impl Partition {
     /// Errors: UNKNOWN_LEADER_EPOCH if the replica is not known to this leader yet, and NOT_LEADER_OR_FOLLOWER if the
     /// fetch has a stale broker epoch.
     pub fn on_fetch(&self, fetch: &FetchNote, now: Now) -> Result<FollowerFetched, ErrorCode> {
+        self.on_fetch_in(self.role().leader_epoch, fetch, now)
+    }
+
+    /// Records a fetch whose offset was checked against the log of `epoch`. A later epoch may have another log.
+    pub(crate) fn on_fetch_in(
+        &self,
+        epoch: Epoch,
+        fetch: &FetchNote,
+        now: Now,
+    ) -> Result<FollowerFetched, ErrorCode> {
         let mut inner = self.lock();
         let log_end = self.reader().log_end();
         let Role::Leader(leader) = &mut inner.role else {
             return Err(ErrorCode::NotLeaderOrFollower);
         };
+        if leader.epoch != epoch {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
         leader.on_fetch(fetch, log_end, now)?;
         let may_join = leader.may_join(fetch.follower, self.high_watermark())
             || leader.has_nearly_caught_up(fetch.follower, now);

@@ -12,6 +12,9 @@
 //! role, log start offset, high watermark, first unstable offset, log end offset ([`Partition::offsets`]). A writer
 //! stores them in the reverse order. None of them decreases while a replica leads, so a reader always sees log start ≤
 //! last stable ≤ high watermark ≤ log end.
+//!
+//! The role can change during a read, and a follower's log may have other records at the same offsets. Readers
+//! therefore load the role again at the end, and fail if the leader epoch has changed.
 
 #![forbid(unsafe_code)]
 

@@ -3,7 +3,7 @@
 use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
 use milena_log::{FoundOffset, LogReader};
 
-use crate::{Isolation, Partition, ReadRefused};
+use crate::{Isolation, Partition, ReadRefused, RoleView};
 
 /// Which offset is looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,16 @@ impl Partition {
             LookedUpBy::Debugger => self.replica_for(current_leader_epoch)?,
             _ => self.leader_for(current_leader_epoch)?,
         };
+        self.unless_epoch_changed(role, self.search(role, lookup, by, remote))
+    }
+
+    fn search(
+        &self,
+        role: RoleView,
+        lookup: Lookup,
+        by: LookedUpBy,
+        remote: Option<FoundOffset>,
+    ) -> Result<Option<LookupResult>, ReadRefused> {
         let offsets = self.offsets();
         let bound = match by {
             LookedUpBy::Consumer(Isolation::ReadUncommitted) => offsets.high_watermark,
@@ -123,8 +133,8 @@ impl Partition {
         asked: Epoch,
         current_leader_epoch: i32,
     ) -> Result<Option<(Epoch, Offset)>, ErrorCode> {
-        self.leader_for(current_leader_epoch)?;
-        Ok(self.reader().end_offset_for_epoch(asked))
+        let role = self.leader_for(current_leader_epoch)?;
+        self.unless_epoch_changed(role, Ok(self.reader().end_offset_for_epoch(asked)))
     }
 }
 

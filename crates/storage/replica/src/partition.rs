@@ -165,13 +165,36 @@ impl Partition {
         Ok(role)
     }
 
+    /// Returns the result of a read that began in `role`, unless the leader epoch has changed meanwhile.
+    pub(crate) fn unless_epoch_changed<T, E: From<ErrorCode>>(
+        &self,
+        role: RoleView,
+        result: Result<T, E>,
+    ) -> Result<T, E> {
+        if self.role().leader_epoch == role.leader_epoch {
+            result
+        } else {
+            Err(ErrorCode::NotLeaderOrFollower.into())
+        }
+    }
+
     /// The log for reading. Keep the guard for one call only.
     pub fn reader(&self) -> Guard<Arc<LogReader>> {
         self.reader.load()
     }
 
+    /// The high watermark in any role. To check whether an append is committed, use [`Partition::high_watermark_in`].
     pub fn high_watermark(&self) -> Offset {
         Offset(self.high_watermark.load(Ordering::Acquire))
+    }
+
+    /// The high watermark, if this replica leads in `epoch`. In a later epoch, the records that it appended may have
+    /// been truncated, and the high watermark covers other records at their offsets (KAFKA-20634).
+    pub fn high_watermark_in(&self, epoch: Epoch) -> Option<Offset> {
+        // A follower's role is published before it changes the high watermark, so the role must be loaded last.
+        let high_watermark = self.high_watermark();
+        let role = self.role();
+        (role.is_leader && role.leader_epoch == epoch).then_some(high_watermark)
     }
 
     /// The last stable offset. All transactions below it have ended.

@@ -87,12 +87,16 @@ impl From<ErrorCode> for ReadRefused {
 impl Partition {
     /// Reads without a lock.
     pub fn read(&self, wanted: PartitionRead) -> Result<ReadAnswer, ReadRefused> {
-        match wanted.from {
+        let role = match wanted.from {
             ReadFrom::Nearest(_) => self.replica_for(wanted.current_leader_epoch)?,
             ReadFrom::Consumer(_) | ReadFrom::Replica => {
                 self.leader_for(wanted.current_leader_epoch)?
             }
         };
+        self.unless_epoch_changed(role, self.read_log(wanted))
+    }
+
+    fn read_log(&self, wanted: PartitionRead) -> Result<ReadAnswer, ReadRefused> {
         let mut answer = self.empty_answer();
         if let Some(divergence) = self.divergence(wanted, answer.log_start)? {
             answer.divergence = Some(divergence);
@@ -110,7 +114,18 @@ impl Partition {
         fetch: &FetchNote,
         now: Now,
     ) -> Result<(ReadAnswer, FollowerFetched), ReadRefused> {
-        self.leader_for(wanted.current_leader_epoch)?;
+        let role = self.leader_for(wanted.current_leader_epoch)?;
+        let result = self.read_and_record(role.leader_epoch, wanted, fetch, now);
+        self.unless_epoch_changed(role, result)
+    }
+
+    fn read_and_record(
+        &self,
+        epoch: Epoch,
+        wanted: PartitionRead,
+        fetch: &FetchNote,
+        now: Now,
+    ) -> Result<(ReadAnswer, FollowerFetched), ReadRefused> {
         let mut answer = self.empty_answer();
         if let Some(divergence) = self.divergence(wanted, answer.log_start)? {
             answer.divergence = Some(divergence);
@@ -122,7 +137,7 @@ impl Partition {
         if self.reader().is_remote(wanted.offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
-        let noted = self.on_fetch(fetch, now)?;
+        let noted = self.on_fetch_in(epoch, fetch, now)?;
         let mut answer = self.empty_answer();
         self.fill(wanted, &mut answer)?;
         Ok((answer, noted))

@@ -501,3 +501,18 @@ fn records_round_trip_through_batches() {
         assert!(read_batches(torn.into(), Limits::default()).is_err());
     }
 }
+
+#[test]
+fn a_failed_load_is_repeated_in_the_same_epoch() {
+    let mut bench = Bench::new();
+    bench.step(elected(1));
+    bench.step(Event::Loaded {
+        shard: SHARD,
+        epoch: Epoch(1),
+        result: Err("the log is not open".into()),
+    });
+    assert_eq!(bench.step(elected(0)), []);
+    assert_eq!(bench.step(elected(1)), [Seen::Load(Epoch(1))]);
+    bench.step(loaded(1, 0, 0));
+    assert_eq!(bench.step(elected(1)), []);
+}

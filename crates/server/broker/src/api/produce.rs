@@ -465,7 +465,7 @@ impl<'a> Produce<'a> {
             return Err(ErrorCode::KafkaStorageError.into());
         }
         let appended = self.broker.waiting.appended(hosted, appended, out)?;
-        if all && hosted.partition.high_watermark() < appended.end {
+        if all && !hosted.partition.is_committed(&appended) {
             self.pending.push(Pending {
                 partition: id,
                 place,

@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use milena_base::{Epoch, ErrorCode, Now};
+use milena_base::{Epoch, ErrorCode, Now, Offset};
 use milena_log::AppendOrigin;
 use milena_records::ValidBatch;
 use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
-use crate::events::coordinators::{Deferred, LogEvent, Written};
+use crate::events::coordinators::{Deferred, LogEvent};
 use crate::events::reply::Outbox;
 use crate::view::topics;
 
@@ -51,7 +51,7 @@ impl Deferred for Coordinated {
 }
 
 impl Coordinated {
-    fn append(self, now: Now, out: &mut Outbox) -> Result<Written, ErrorCode> {
+    fn append(self, now: Now, out: &mut Outbox) -> Result<Offset, ErrorCode> {
         let Broker {
             partitions,
             waiting,
@@ -71,9 +71,6 @@ impl Coordinated {
         let appended = waiting
             .appended(&hosted, appended, out)
             .map_err(|(code, _)| code)?;
-        Ok(Written {
-            first: appended.first,
-            high_watermark: partition.high_watermark(),
-        })
+        Ok(appended.first)
     }
 }

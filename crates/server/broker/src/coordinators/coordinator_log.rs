@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{Epoch, ErrorCode, Now, Offset, TopicIdPartition, reached};
+use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, TopicIdPartition, planted, reached};
 use milena_coordinator::{
     Batch, Event, LogEnd, Producer, build_batch, build_marker, build_transactional_batch,
     read_batches,
@@ -16,7 +16,6 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::coordinators::appends::Coordinated;
-use crate::events::coordinators::Written;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -31,17 +30,6 @@ pub(crate) struct CoordinatorLog {
     /// The number of each shard's pending append.
     under_way: BTreeMap<i32, u64>,
     last: u64,
-}
-
-/// The events that report an append to a coordinator. The high watermark comes first, so that the coordinator need not
-/// keep the previous state if the records are already committed.
-pub(crate) fn told(shard: i32, result: Result<Written, ErrorCode>) -> impl Iterator<Item = Event> {
-    let moved = result.ok().map(|written| Event::HighWatermark {
-        shard,
-        offset: written.high_watermark,
-    });
-    let result = result.map(|written| written.first);
-    moved.into_iter().chain([Event::Appended { shard, result }])
 }
 
 impl CoordinatorLog {
@@ -67,9 +55,20 @@ impl CoordinatorLog {
         Some((id, self.broker.partitions.hosted(id)?))
     }
 
-    pub(crate) fn high_watermark(&self, shard: i32) -> Option<Offset> {
+    /// The high watermark, if this broker still leads in `epoch`. Events can wait in the mailbox for a long time, so
+    /// the partition may be ahead of the coordinator by several elections.
+    pub(crate) fn high_watermark(&self, shard: i32, epoch: Epoch) -> Option<Offset> {
         let (_, hosted) = self.hosted(shard)?;
-        Some(hosted.partition.high_watermark())
+        if planted(Plant::Kafka20634) {
+            return Some(hosted.partition.high_watermark());
+        }
+        hosted.partition.high_watermark_in(epoch)
+    }
+
+    /// Whether the partition has a later leader epoch, in which case an election or a resignation follows.
+    fn is_superseded(&self, shard: i32, epoch: Epoch) -> bool {
+        let hosted = self.hosted(shard);
+        hosted.is_some_and(|(_, hosted)| hosted.partition.role().leader_epoch > epoch)
     }
 
     /// Starts appending one batch as leader. `txn_check` is the verification state of its transaction. Returns an error
@@ -142,9 +141,17 @@ impl CoordinatorLog {
 
     /// Reads a whole partition and passes it to `take` as [`Event::Records`], followed by the event that completes the
     /// load. The outcome is logged, with `what` describing the contents.
-    pub(crate) fn load(&self, what: &str, shard: i32, epoch: Epoch, mut take: impl FnMut(Event)) {
+    pub(crate) fn load(
+        &mut self,
+        what: &str,
+        shard: i32,
+        epoch: Epoch,
+        mut take: impl FnMut(Event),
+    ) {
+        self.under_way.remove(&shard);
         let result = self.load_records(shard, epoch, &mut take);
         match &result {
+            Err(_) if self.is_superseded(shard, epoch) => return,
             Ok((_, 0)) => {}
             Ok((_, records)) => info!(partition = shard, records, "loaded {what}"),
             Err(why) => warn!(
@@ -168,6 +175,10 @@ impl CoordinatorLog {
         let (_, hosted) = self
             .hosted(shard)
             .ok_or("the partition is not hosted on this broker")?;
+        let high_watermark = || {
+            let offset = hosted.partition.high_watermark_in(epoch);
+            offset.ok_or("this broker is not the leader of the partition")
+        };
         let reader = hosted.partition.reader();
         let mut next = reader.log_start();
         let mut count = 0;
@@ -189,12 +200,12 @@ impl CoordinatorLog {
                 shard,
                 epoch,
                 records,
-                high_watermark: hosted.partition.high_watermark(),
+                high_watermark: high_watermark()?,
             });
         }
         let end = LogEnd {
             log_end: next,
-            high_watermark: hosted.partition.high_watermark(),
+            high_watermark: high_watermark()?,
         };
         Ok((end, count))
     }

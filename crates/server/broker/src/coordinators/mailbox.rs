@@ -7,7 +7,7 @@ use milena_records::Codec;
 use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
-use crate::coordinators::coordinator_log::{self, CoordinatorLog};
+use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
     self, AnswerTo, CoordinatorEvent, FrontOf, Kind, Large, LogEvent,
 };
@@ -114,6 +114,11 @@ impl<D: Duties> Coordinator<D> {
         self.log.awaits(shard)
     }
 
+    /// The internal topic.
+    pub fn topic(&self) -> &'static str {
+        D::TOPIC
+    }
+
     /// The coordinator, for the simulator and tests.
     pub fn coordinator(&self) -> &FrontOf<D::Kind> {
         &self.front
@@ -165,28 +170,33 @@ impl<D: Duties> Coordinator<D> {
                     self.duties.counted(topic.partitions.len() as i32);
                 }
                 self.front.step(Event::Elected { shard, epoch }, now);
+                // A shard that stays loaded has ignored the high watermark since the partition's epoch changed.
+                self.update_high_watermark(shard, now);
                 self.duties.led(shard, &self.front, out);
             }
             LogEvent::Resigned { shard, epoch } => {
                 self.front.step(Event::Resigned { shard, epoch }, now);
                 self.duties.led(shard, &self.front, out);
             }
-            LogEvent::HighWatermark { shard } => {
-                if let Some(offset) = self.log.high_watermark(shard) {
-                    self.front.step(Event::HighWatermark { shard, offset }, now);
-                }
-            }
+            LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Appended {
                 shard,
                 number,
                 result,
             } => {
                 if self.log.is_awaited(shard, number) {
-                    for event in coordinator_log::told(shard, result) {
-                        self.front.step(event, now);
-                    }
+                    // If the records are already committed, the coordinator need not keep the previous state.
+                    self.update_high_watermark(shard, now);
+                    self.front.step(Event::Appended { shard, result }, now);
                 }
             }
+        }
+    }
+
+    fn update_high_watermark(&mut self, shard: i32, now: Now) {
+        let epoch = self.front.epoch(shard);
+        if let Some(offset) = epoch.and_then(|epoch| self.log.high_watermark(shard, epoch)) {
+            self.front.step(Event::HighWatermark { shard, offset }, now);
         }
     }
 }

@@ -60,7 +60,7 @@ impl Deferred for WriteMarker {
         }
         match append_marker(&broker, &hosted, &marker, now, out) {
             Err(error) => asker.told(error, out),
-            Ok(appended) if hosted.partition.high_watermark() >= appended.end => {
+            Ok(appended) if hosted.partition.is_committed(&appended) => {
                 asker.told(ErrorCode::None, out);
             }
             Ok(appended) => {

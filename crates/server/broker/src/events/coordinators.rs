@@ -94,11 +94,11 @@ pub enum LogEvent {
     HighWatermark {
         shard: i32,
     },
-    /// The result of an append.
+    /// The result of an append: the offset of its first record.
     Appended {
         shard: i32,
         number: u64,
-        result: Result<Written, ErrorCode>,
+        result: Result<Offset, ErrorCode>,
     },
 }
 
@@ -237,13 +237,6 @@ pub(crate) fn answer(to: ReplyTo, amends: Amends, mut answer: Box<dyn Response>,
     let any: &mut dyn Any = &mut *answer;
     amends.apply(any, out);
     out.replies.push((to, to.answer_of(&mut *answer)));
-}
-
-/// A batch that was appended.
-#[derive(Clone, Copy, Debug)]
-pub struct Written {
-    pub first: Offset,
-    pub high_watermark: Offset,
 }
 
 /// Work that may wait for a disk, such as an append. It is carried out after the step that created it, when no mailbox

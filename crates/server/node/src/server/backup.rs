@@ -50,9 +50,10 @@ impl Host for ThisBroker {
     fn led(&self, id: TopicIdPartition) -> Option<LedPartition> {
         let hosted = self.edge.broker.partitions.hosted(id)?;
         let partition = &hosted.partition;
+        let leader_epoch = partition.leader_view().ok()?.leader_epoch;
         Some(LedPartition {
-            leader_epoch: partition.leader_view().ok()?.leader_epoch,
-            high_watermark: partition.high_watermark(),
+            leader_epoch,
+            high_watermark: partition.high_watermark_in(leader_epoch)?,
             reader: (**partition.reader()).clone(),
             is_compacted: hosted.is_compacted(),
             delete_retention_ms: partition.with_log(|log| log.options().delete_retention_ms)?,

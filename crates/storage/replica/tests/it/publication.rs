@@ -131,3 +131,27 @@ fn read(partition: &Partition, offsets: Offsets) {
         Err(ReadRefused::Fault(fault)) => panic!("{fault:?}"),
     }
 }
+
+#[test]
+fn a_batch_is_committed_only_in_the_leader_epoch_of_its_append() {
+    let (partition, now) = (partition(LogOptions::default()), Now::from_millis(0, 0));
+    let assignment = |leader, epoch| Assignment {
+        leader: BrokerId(leader),
+        leader_epoch: Epoch(epoch),
+        partition_epoch: epoch,
+        replicas: vec![BrokerId(1), BrokerId(2)],
+        isr: vec![BrokerId(leader)],
+        recovering: false,
+    };
+    partition.lead(&assignment(1, 0), now);
+    let appended =
+        partition.append_as_leader(records(1, 0).build(), true, AppendOrigin::Client, now);
+    let appended = appended.unwrap();
+    assert!(partition.is_committed(&appended));
+    partition.follow(&assignment(2, 1));
+    assert!(!partition.is_committed(&appended));
+    assert_eq!(partition.high_watermark_in(Epoch(1)), None);
+    partition.lead(&assignment(1, 2), now);
+    assert!(!partition.is_committed(&appended));
+    assert_eq!(partition.high_watermark_in(Epoch(2)), Some(Offset(1)));
+}
