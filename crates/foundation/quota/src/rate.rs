@@ -56,6 +56,11 @@ impl Rate {
         seconds((used + amount) / quota - self.over(windows, now).as_secs_f64())
     }
 
+    /// The amount that can still be recorded within `quota` per second. It is negative if the quota is exceeded.
+    pub fn remaining(&mut self, quota: f64, windows: Windows, now: Instant) -> f64 {
+        (quota - self.average(windows, now)) * self.over(windows, now).as_secs_f64()
+    }
+
     /// The average usage per second.
     pub fn average(&mut self, windows: Windows, now: Instant) -> f64 {
         self.forget(windows, now);

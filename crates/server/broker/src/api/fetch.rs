@@ -22,6 +22,7 @@ use milena_replica::{
 };
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
+use crate::events::caller::Resource;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
 use crate::partitions::hosted::Hosted;
@@ -35,7 +36,8 @@ use crate::waiting::Waiting;
 use crate::waiting::expedite::wait_after;
 use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
 use crate::waiting::sessions::{
-    AskedPartition, FetchContext, FetchKey, FetchParameters, FetchRights, Looked,
+    AskedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
+    SessionOwner,
 };
 
 pub(super) const API: Api = Api {
@@ -55,12 +57,8 @@ pub(super) fn handle(
         return to_quorum(broker, caller, request, Operation::ClusterAction, out);
     }
     let sessions = &broker.waiting.sessions;
-    let context = match sessions.open(
-        &request,
-        caller.version(),
-        &caller.principal,
-        caller.now.mono,
-    ) {
+    let owner = session_owner(caller, &request, out.is_follower_fetch);
+    let context = match sessions.open(&request, caller.version(), owner, caller.now.mono) {
         Ok(context) => context,
         Err(code) => {
             return caller.answer(&FetchResponse {
@@ -109,6 +107,21 @@ pub(super) fn handle(
     let (of, causes) = (Some(caller.to.connection), fetch.causes(&broker.view));
     broker.waiting.park(fetch, of, causes, deadline, out);
     Reply::Parked
+}
+
+/// Any client can send a replica id, so the priority of a follower's session also requires its permission.
+fn session_owner<'a>(
+    caller: &'a Caller,
+    request: &FetchRequest,
+    has_replica_id: bool,
+) -> SessionOwner<'a> {
+    let opens_session = request.session_epoch == 0;
+    SessionOwner {
+        principal: &caller.principal,
+        is_follower: has_replica_id
+            && opens_session
+            && caller.may(Operation::ClusterAction, Resource::Cluster),
+    }
 }
 
 /// The consumer or follower that fetches.
@@ -243,6 +256,8 @@ struct Attempt {
     pending_bytes: usize,
     /// Whether a remote read is pending or has failed.
     waits_for_remote: bool,
+    /// Whether a partition's next batch did not fit.
+    has_backlog: bool,
 }
 
 impl Fetch {
@@ -255,7 +270,7 @@ impl Fetch {
         match self.context.session_id() {
             0 => {
                 let image = view.borrow_image();
-                let asked = self.context.asked().into_iter();
+                let asked = self.context.requested().iter();
                 let ids = asked.filter_map(|asked| asked.key.resolve(&image).ok());
                 ids.map(Cause::Partition).chain(follower).collect()
             }
@@ -281,7 +296,26 @@ impl Fetch {
     }
 
     fn attempt(&self, waiting: &Waiting, look: Look, out: &mut Outbox) -> Attempt {
-        let asked = self.context.asked();
+        let (mut attempt, mut cursor) = (Attempt::default(), Cursor::default());
+        loop {
+            let is_full = attempt.has_backlog && attempt.bytes >= self.min_bytes;
+            let Some(page) = self.context.page(&mut cursor, is_full) else {
+                break;
+            };
+            self.read_page(page, &mut attempt, waiting, look, out);
+        }
+        self.context.looked(&attempt.results);
+        attempt
+    }
+
+    fn read_page(
+        &self,
+        asked: Vec<AskedPartition>,
+        attempt: &mut Attempt,
+        waiting: &Waiting,
+        look: Look,
+        out: &mut Outbox,
+    ) {
         let image = waiting.partitions.view.borrow_image();
         let find = |asked: &AskedPartition| {
             let (id, permit) = self.reader.authorize(&self.caller, &image, &asked.key)?;
@@ -292,10 +326,7 @@ impl Fetch {
         let here = asked.iter().zip(&found);
         let here = here.filter_map(|(asked, found)| Some((asked, found.as_ref().ok()?.id)));
         waiting.sessions.watch(&self.context, here);
-        let mut attempt = Attempt {
-            results: Vec::with_capacity(asked.len()),
-            ..Attempt::default()
-        };
+        attempt.results.reserve(asked.len());
         for (asked, found) in asked.into_iter().zip(found) {
             let one = One {
                 fetch: self,
@@ -306,11 +337,12 @@ impl Fetch {
                 look,
             };
             let partition = asked.key.partition;
-            let mut at_rest = false;
+            let mut next_read = NextRead::Always;
             let read = found.and_then(|found| Ok((one.read(&found, out)?, found.hosted)));
             let data = match read {
-                Ok((Read::Here(answer, rests), hosted)) => {
-                    at_rest = rests;
+                Ok((Read::Here(answer, next), hosted)) => {
+                    next_read = next;
+                    attempt.has_backlog |= next == NextRead::Backlog;
                     attempt.take(partition, answer, hosted)
                 }
                 Ok((Read::Remote(answer, read), hosted)) => {
@@ -327,11 +359,9 @@ impl Fetch {
             attempt.results.push(Looked {
                 asked,
                 data,
-                at_rest,
+                next_read,
             });
         }
-        self.context.looked(&attempt.results);
-        attempt
     }
 
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
@@ -423,8 +453,7 @@ struct One<'a> {
 
 /// The result of reading one partition.
 enum Read {
-    /// The flag is true if the reader is caught up, so that nothing changes until the next append or role change.
-    Here(ReadAnswer, bool),
+    Here(ReadAnswer, NextRead),
     Remote(ReadAnswer, RemoteRead),
     /// The follower has to start from remote storage, with this log start offset.
     Moved(Offset),
@@ -451,7 +480,7 @@ impl One<'_> {
                     Err(ReadRefused::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
                         Ok(Read::Moved(hosted.partition.offsets().log_start))
                     }
-                    read => read.map(|(answer, rests)| Read::Here(answer, rests)),
+                    read => read.map(|(answer, next)| Read::Here(answer, next)),
                 }
             }
             Reader::Consumer {
@@ -505,10 +534,20 @@ impl One<'_> {
         Ok(match self.fetch.remote.read(read, local, out)? {
             (answer, Some(remote)) => Read::Remote(answer, remote),
             (answer, None) => {
-                let rests = answer.at_bound;
-                Read::Here(answer, rests)
+                let next = self.next_read(&answer);
+                Read::Here(answer, next)
             }
         })
+    }
+
+    fn next_read(&self, answer: &ReadAnswer) -> NextRead {
+        if answer.at_bound {
+            NextRead::OnChange
+        } else if answer.slice.is_none() && answer.divergence.is_none() && self.taken > 0 {
+            NextRead::Backlog
+        } else {
+            NextRead::Always
+        }
     }
 
     fn whole(&self, from: ReadFrom) -> PartitionRead {
@@ -528,20 +567,20 @@ impl One<'_> {
         found: &HostedPartition<'_>,
         note: &FetchNote,
         out: &mut Outbox,
-    ) -> Result<(ReadAnswer, bool), ReadRefused> {
+    ) -> Result<(ReadAnswer, NextRead), ReadRefused> {
         let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
         let mut wanted = self.whole(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
-        if throttles.holds_back_from(hosted, note.follower, self.fetch.caller.now) {
-            (wanted.bytes_max, wanted.at_least_one) = (0, false);
-        }
         let partition = &hosted.partition;
         if partitions.is_slow(hosted) {
             // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
             (wanted.bytes_max, wanted.at_least_one) = (0, false);
-            return Ok((permit.read(partition, wanted)?, false));
+            return Ok((permit.read(partition, wanted)?, NextRead::Always));
         }
+        let allowance = throttles.leader_allowance(hosted, note.follower, self.fetch.caller.now);
+        wanted.bytes_max = allowance.min(wanted.bytes_max as usize) as u32;
+        wanted.at_least_one &= allowance > 0;
         let answer = match self.look {
             Look::Again => permit.read(partition, wanted)?,
             Look::First => {
@@ -561,9 +600,13 @@ impl One<'_> {
             .as_ref()
             .map_or(0, |slice| slice.length as usize);
         throttles.note_read(hosted, bytes, self.fetch.caller.now);
-        // An out-of-sync follower is checked on every fetch, because it may become eligible for the ISR later.
-        let rests = answer.at_bound && partition.is_in_sync(note.follower);
-        Ok((answer, rests))
+        let next = match self.next_read(&answer) {
+            // An out-of-sync follower may become eligible for the ISR without a change of the partition.
+            NextRead::OnChange if !partition.is_in_sync(note.follower) => NextRead::NextRequest,
+            NextRead::Always | NextRead::Backlog if allowance == 0 => NextRead::AfterThrottle,
+            next => next,
+        };
+        Ok((answer, next))
     }
 }
 

@@ -50,6 +50,22 @@ impl Throttle {
         let mut rate = self.rate.lock().expect("no panic while held");
         !rate.wait(quota as f64, self.windows, now.mono).is_zero()
     }
+
+    /// The bytes that one read may return: none if the rate is exceeded, and otherwise the unused part of the quota
+    /// plus one window, so that reads near the limit do not become tiny.
+    fn allowance(&self, now: Now) -> usize {
+        let quota = self.quota.load(Ordering::Acquire);
+        if quota == i64::MAX {
+            return usize::MAX;
+        }
+        if self.is_spent(now) {
+            return 0;
+        }
+        let mut rate = self.rate.lock().expect("no panic while held");
+        let remaining = rate.remaining(quota as f64, self.windows, now.mono);
+        let window = quota as f64 * self.windows.each.as_secs_f64();
+        ((remaining + window) as usize).max(1)
+    }
 }
 
 /// The throttles of a node.
@@ -88,6 +104,11 @@ impl Throttles {
         hosted.rules().throttled_follower && self.follower.is_spent(now)
     }
 
+    /// The bytes that this broker may now fetch for its throttled replicas.
+    pub(crate) fn follower_allowance(&self, now: Now) -> usize {
+        self.follower.allowance(now)
+    }
+
     /// Records bytes fetched by a local follower.
     pub(crate) fn note_copied(&self, hosted: &Hosted, bytes: usize, now: Now) {
         if bytes > 0 && hosted.rules().throttled_follower {
@@ -95,11 +116,13 @@ impl Throttles {
         }
     }
 
-    /// Whether a follower of a locally led partition is currently throttled.
-    pub(crate) fn holds_back_from(&self, hosted: &Hosted, follower: BrokerId, now: Now) -> bool {
-        hosted.rules().throttled_leader
-            && self.leader.is_spent(now)
-            && !hosted.partition.is_in_sync(follower)
+    /// The bytes that a follower may now read from a locally led partition. It is 0 while the follower is throttled.
+    pub(crate) fn leader_allowance(&self, hosted: &Hosted, follower: BrokerId, now: Now) -> usize {
+        if hosted.rules().throttled_leader && !hosted.partition.is_in_sync(follower) {
+            self.leader.allowance(now)
+        } else {
+            usize::MAX
+        }
     }
 
     /// Records bytes read for a remote follower.
@@ -135,5 +158,19 @@ mod tests {
         );
         throttle.record(501, at(12_500));
         assert!(throttle.is_spent(at(12_500)));
+    }
+
+    #[test]
+    fn a_read_may_exceed_the_quota_by_one_window() {
+        let each = Duration::from_secs(1);
+        let throttle = Throttle::new(Windows { count: 11, each });
+        let now = Now::from_millis(0, 0);
+        assert_eq!(throttle.allowance(now), usize::MAX);
+        throttle.set_rate(1000);
+        assert_eq!(throttle.allowance(now), 11_000);
+        throttle.record(9000, now);
+        assert_eq!(throttle.allowance(now), 2000);
+        throttle.record(2000, now);
+        assert_eq!(throttle.allowance(now), 0);
     }
 }

@@ -63,7 +63,9 @@ pub struct LogState {
     pub log_end: Offset,
     pub log_start: Offset,
     pub last_epoch: Option<Epoch>,
-    /// Whether this replica is throttled and the follower's replication quota is exceeded.
+    /// Whether the follower's replication quota applies to this replica.
+    pub has_quota: bool,
+    /// Whether that quota is exceeded.
     pub throttled: bool,
 }
 
@@ -192,6 +194,8 @@ pub struct Fetcher {
     /// The partitions that were suspended since the last call of [`Fetcher::take_suspended`].
     suspended: Vec<(TopicIdPartition, FetchPosition)>,
     delayed: BTreeSet<(Instant, TopicIdPartition)>,
+    /// The partitions in the session to which the replication quota applies.
+    under_quota: BTreeSet<TopicIdPartition>,
     throttled: BTreeSet<TopicIdPartition>,
     throttled_until: Instant,
     in_flight: bool,
@@ -210,6 +214,7 @@ impl Fetcher {
             out_of_range: BTreeSet::new(),
             suspended: Vec::new(),
             delayed: BTreeSet::new(),
+            under_quota: BTreeSet::new(),
             throttled: BTreeSet::new(),
             throttled_until: Instant::NEVER,
             in_flight: false,
@@ -256,6 +261,16 @@ impl Fetcher {
         self.partitions.is_empty()
     }
 
+    /// Whether the session has a partition to which the follower's replication quota applies.
+    pub fn is_under_quota(&self) -> bool {
+        !self.under_quota.is_empty()
+    }
+
+    /// Ends the fetcher. Returns the request that frees its session in the leader's cache, if it has a session.
+    pub fn close(self) -> Option<NextFetch> {
+        self.session.close()
+    }
+
     /// When [`Fetcher::next`] should be called again.
     pub fn deadline(&self) -> Instant {
         if self.in_flight || self.partitions.is_empty() {
@@ -286,10 +301,19 @@ impl Fetcher {
             self.in_flight = true;
             return Some(order);
         }
-        self.dirty.append(&mut self.throttled);
-        self.throttled_until = Instant::NEVER;
+        if now >= self.throttled_until {
+            self.dirty.append(&mut self.throttled);
+            self.throttled_until = Instant::NEVER;
+        }
+        let was_throttled = self.throttled_until != Instant::NEVER;
         for id in std::mem::take(&mut self.dirty) {
             self.update_session(id, now, &look);
+        }
+        if !was_throttled && !self.throttled.is_empty() {
+            // The quota is shared. Each partition that stayed in the session would exceed it by one more response.
+            for id in self.session.partitions() {
+                self.update_session(id, now, &look);
+            }
         }
         let order = self.session.next_fetch()?;
         self.in_flight = true;
@@ -334,6 +358,7 @@ impl Fetcher {
         now: Instant,
         look: &impl Fn(TopicIdPartition) -> Option<LogState>,
     ) {
+        self.under_quota.remove(&id);
         let fetchable = |p: &&Progress| p.state == FetchState::Fetching && p.until <= now;
         let Some(progress) = self.partitions.get(&id).filter(fetchable) else {
             self.session.forget(id);
@@ -346,9 +371,12 @@ impl Fetcher {
         // A replica that has caught up is never throttled, because it would fall out of the ISR.
         if log.throttled && progress.lag.is_none_or(|lag| lag > 0) {
             self.throttled.insert(id);
-            self.throttled_until = now + THROTTLED_LOOK;
+            self.throttled_until = self.throttled_until.min(now + THROTTLED_LOOK);
             self.session.forget(id);
             return;
+        }
+        if log.has_quota {
+            self.under_quota.insert(id);
         }
         let position = FetchPosition {
             offset: log.log_end,

@@ -7,6 +7,9 @@ use milena_base::{ErrorCode, TopicIdPartition};
 
 use super::{FetchPosition, NextFetch};
 
+/// The session epoch of a request that closes its session.
+const EPOCH_FINAL: i32 = -1;
+
 #[derive(Debug, Default)]
 pub(super) struct Session {
     /// 0 means that there is no fetch session.
@@ -26,6 +29,20 @@ pub(super) struct Session {
 impl Session {
     pub fn wants_any(&self) -> bool {
         !self.wanted.is_empty()
+    }
+
+    pub fn partitions(&self) -> Vec<TopicIdPartition> {
+        self.wanted.keys().copied().collect()
+    }
+
+    /// The request that closes the session, if there is one.
+    pub fn close(self) -> Option<NextFetch> {
+        (self.id != 0).then(|| NextFetch {
+            session_id: self.id,
+            session_epoch: EPOCH_FINAL,
+            wanted: Vec::new(),
+            forgotten: Vec::new(),
+        })
     }
 
     pub fn set_position(&mut self, id: TopicIdPartition, position: FetchPosition) {

@@ -44,6 +44,7 @@ impl Machine {
             }
             "unfollow" => self.fetcher.unfollow(id(command.word(0))),
             "tick" => self.mono += command.millis(&command.word::<String>(0)),
+            "under_quota" => return self.fetcher.is_under_quota().to_string(),
             "next" => return self.next(now),
             "deadline" => {
                 let at = self.fetcher.deadline();
@@ -80,11 +81,13 @@ impl Machine {
     }
 
     fn log(&mut self, command: &Command) {
+        let throttled: Option<bool> = command.find("throttled");
         let standing = LogState {
             log_end: Offset(command.get("end")),
             log_start: Offset(command.find("start").unwrap_or(0)),
             last_epoch: command.find("epoch").map(Epoch),
-            throttled: command.find("throttled").unwrap_or(false),
+            has_quota: throttled.is_some(),
+            throttled: throttled.unwrap_or(false),
         };
         self.logs.insert(command.word(0), standing);
     }

@@ -215,6 +215,7 @@ impl World {
                 log_end: reader.log_end(),
                 log_start: reader.log_start(),
                 last_epoch: reader.latest_epoch(),
+                has_quota: false,
                 throttled: false,
             };
             let (_, fetcher) = node.fetcher.as_mut().unwrap();

@@ -1,5 +1,7 @@
 //! The catch-up mailbox, which fetches for out-of-sync replicas until they reach the leader's high watermark. It has
-//! separate connections and a separate thread, so it never delays acks=all writes.
+//! separate connections and a separate thread, so it never delays acks=all writes. Only `replica.fetch.*` and the
+//! throttles limit its responses: a fetcher has one request in flight, so a smaller limit would keep a distant follower
+//! from ever catching up.
 
 use milena_base::{Instant, Now};
 use milena_coordinator::Owner;

@@ -23,8 +23,6 @@ use crate::view::View;
 
 /// The maximum fetch wait while any local replica is out of sync, so that one that catches up is resumed promptly.
 const WAIT_MS_MAX: i32 = 100;
-/// The maximum response size for out-of-sync replicas (plus one batch), so that they take turns quickly.
-const CATCH_UP_BYTES_MAX: i32 = 1 << 18;
 
 /// One fetcher among those of its leader (`num.replica.fetchers`).
 type Place = (BrokerId, u16);
@@ -88,8 +86,10 @@ impl Copier {
     ) {
         let mut touched = BTreeSet::new();
         for (id, leader) in all {
+            let before = self.followed.get(&id).copied();
             self.follow(id, leader, now);
-            touched.extend(leader.map(|leader| self.place(id, leader)));
+            let leaders = before.into_iter().chain(leader);
+            touched.extend(leaders.map(|leader| self.place(id, leader)));
         }
         for place in touched {
             self.pump_one(place, now, out);
@@ -183,12 +183,12 @@ impl Copier {
     fn pump_one(&mut self, place: Place, now: Now, out: &mut Outbox) {
         self.pump_starts(place, now, out);
         let (lane, asker) = self.route(place);
+        let fetchers = self.seats.len() * self.owner.count;
         let Some(seat) = self.seats.get_mut(&place) else {
             return;
         };
         if seat.asked.is_none() && seat.fetcher.is_empty() {
-            self.seats.remove(&place);
-            return;
+            return self.close(place, now, out);
         }
         let (broker, role) = (&self.broker, self.role);
         let Some(order) = seat
@@ -208,8 +208,11 @@ impl Copier {
                 if self.hurries {
                     request.max_wait_ms = request.max_wait_ms.min(WAIT_MS_MAX);
                 }
-                if self.role == Role::CatchUp {
-                    request.max_bytes = request.max_bytes.min(CATCH_UP_BYTES_MAX);
+                if role == Role::CatchUp && seat.fetcher.is_under_quota() {
+                    // All fetchers may have a request in flight, and a response counts only once it has arrived.
+                    let share = broker.partitions.throttles.follower_allowance(now) / fetchers;
+                    let share = i32::try_from(share.max(1)).unwrap_or(i32::MAX);
+                    request.max_bytes = request.max_bytes.min(share);
                 }
                 PeerCall {
                     version_max: broker.view.fetch_version_max(),
@@ -223,6 +226,26 @@ impl Copier {
             }
         };
         out.call(call);
+    }
+
+    /// Removes an idle fetcher and closes its session, which would otherwise occupy the leader's cache. The response is
+    /// ignored, because the session expires if the request is lost.
+    fn close(&mut self, place: Place, now: Now, out: &mut Outbox) {
+        let seat = self.seats.remove(&place);
+        let Some(last) = seat.and_then(|seat| seat.fetcher.close()) else {
+            return;
+        };
+        let (view, (lane, asker)) = (&self.broker.view, self.route(place));
+        let request = FetchRequest {
+            max_wait_ms: 0,
+            ..fetch_request(view, &last)
+        };
+        let (to, tag) = (PeerAddress::Broker(place.0), self.tags.take());
+        let deadline = now.mono + view.settings.replica_socket_timeout;
+        out.call(PeerCall {
+            version_max: view.fetch_version_max(),
+            ..PeerCall::new(to, lane, request, deadline, asker, tag)
+        });
     }
 
     /// Applies a leader's response. Returns and removes the out-of-sync replicas that have reached the leader's high
@@ -302,6 +325,7 @@ fn standing(
         log_end: reader.log_end(),
         log_start: reader.log_start(),
         last_epoch: reader.latest_epoch(),
+        has_quota: lags && hosted.rules().throttled_follower,
         throttled: lags && partitions.throttles.holds_follower_back(&hosted, now),
     })
 }

@@ -1,8 +1,9 @@
-//! One fetch session: each partition's fetch parameters and last sent state, and the set of ready partitions.
+//! One fetch session: each partition's fetch parameters and last sent state, and the queues of partitions to read.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use milena_base::{ErrorCode, Instant, TopicIdPartition, Uuid};
 use milena_metadata::Image;
@@ -11,6 +12,10 @@ use milena_protocol::{FetchRequest, Str};
 
 /// Session epoch of a request that opens a session.
 pub(super) const EPOCH_INITIAL: i32 = 0;
+/// How often partitions are read again while the leader's replication quota is exceeded.
+const THROTTLED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of partitions that a fetch takes from its session at a time.
+const PAGE_PARTITIONS: usize = 32;
 
 /// A partition as a fetch request names it: by id from version 13 on, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,8 +87,55 @@ pub struct FetchRights {
 pub struct Looked {
     pub asked: AskedPartition,
     pub data: PartitionData,
-    /// Whether there is nothing more to return until the partition changes.
-    pub at_rest: bool,
+    pub next_read: NextRead,
+}
+
+/// When a partition must be read again, unless it changes earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NextRead {
+    /// In every attempt. The partition is *ready*.
+    Always,
+    /// Once a response has space for it. The partition is in the *backlog*.
+    Backlog,
+    /// When the next request arrives.
+    NextRequest,
+    /// When a request arrives after [`THROTTLED_RETRY_INTERVAL`].
+    AfterThrottle,
+    /// Only after a change. The partition is *at rest*.
+    OnChange,
+}
+
+/// The progress of one attempt through the partitions of a fetch.
+#[derive(Default)]
+pub struct Cursor {
+    /// The position of the next partition in the read order.
+    pub(super) next_place: u64,
+    pub(super) is_finished: bool,
+}
+
+/// The partitions that wait for a read, by [`NextRead`] and position. Each is in at most one queue.
+#[derive(Default)]
+struct Queues([Queue; NextRead::OnChange as usize]);
+
+type Queue = BTreeMap<u64, Arc<FetchKey>>;
+
+impl Queues {
+    fn get(&self, queue: NextRead) -> &Queue {
+        &self.0[queue as usize]
+    }
+
+    fn put(&mut self, entry: &mut Entry, next_read: NextRead) {
+        if entry.next_read == next_read {
+            return;
+        }
+        if let Some(queue) = self.0.get_mut(entry.next_read as usize) {
+            queue.remove(&entry.place);
+        }
+        if let Some(queue) = self.0.get_mut(next_read as usize) {
+            queue.insert(entry.place, entry.key.clone());
+        }
+        entry.next_read = next_read;
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -114,6 +166,7 @@ struct Entry {
     key: Arc<FetchKey>,
     /// The position in the read order. Partitions that returned data move to the end.
     place: u64,
+    next_read: NextRead,
     wanted: FetchParameters,
     told: SentOffsets,
     changes: u64,
@@ -128,8 +181,9 @@ pub(super) struct Session {
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
     pub rights: Option<FetchRights>,
     partitions: BTreeMap<Arc<FetchKey>, Entry>,
-    /// The partitions to read, by position.
-    ready: BTreeMap<u64, Arc<FetchKey>>,
+    queues: Queues,
+    /// When throttled partitions are read again.
+    throttled_until: Instant,
     next_place: u64,
 }
 
@@ -142,7 +196,8 @@ impl Session {
             by_id,
             rights: None,
             partitions: BTreeMap::new(),
-            ready: BTreeMap::new(),
+            queues: Queues::default(),
+            throttled_until: now,
             next_place: 0,
         }
     }
@@ -152,42 +207,78 @@ impl Session {
             entry.wanted = wanted;
             return self.mark_changed(&key);
         }
-        let entry = Entry {
+        let mut entry = Entry {
             key: key.clone(),
             place: self.next_place,
+            next_read: NextRead::OnChange,
             wanted,
             told: NOTHING_TOLD,
             changes: 0,
         };
         self.next_place += 1;
-        self.ready.insert(entry.place, key.clone());
+        self.queues.put(&mut entry, NextRead::Always);
         self.partitions.insert(key, entry);
     }
 
     pub fn forget(&mut self, key: &FetchKey) {
-        if let Some(entry) = self.partitions.remove(key) {
-            self.ready.remove(&entry.place);
+        if let Some(mut entry) = self.partitions.remove(key) {
+            self.queues.put(&mut entry, NextRead::OnChange);
         }
     }
 
     pub fn mark_changed(&mut self, key: &FetchKey) {
         if let Some(entry) = self.partitions.get_mut(key) {
             entry.changes += 1;
-            self.ready.insert(entry.place, entry.key.clone());
+            self.queues.put(entry, NextRead::Always);
         }
     }
 
     pub fn mark_all_changed(&mut self) {
-        let all = self.partitions.values();
-        self.ready = all.map(|e| (e.place, e.key.clone())).collect();
+        for entry in self.partitions.values_mut() {
+            self.queues.put(entry, NextRead::Always);
+        }
+    }
+
+    /// Queues the partitions that waited for a new request.
+    pub fn on_request(&mut self, now: Instant) {
+        self.requeue(NextRead::NextRequest, NextRead::Always);
+        if now >= self.throttled_until {
+            self.throttled_until = now + THROTTLED_RETRY_INTERVAL;
+            self.requeue(NextRead::AfterThrottle, NextRead::Backlog);
+        }
+    }
+
+    fn requeue(&mut self, from: NextRead, to: NextRead) {
+        for key in std::mem::take(&mut self.queues.0[from as usize]).into_values() {
+            if let Some(entry) = self.partitions.get_mut(&key) {
+                self.queues.put(entry, to);
+            }
+        }
     }
 
     pub fn len(&self) -> usize {
         self.partitions.len()
     }
 
-    pub fn asked(&self) -> Vec<AskedPartition> {
-        let ready = self.ready.values().map(|key| {
+    /// The next ready partitions in the read order, merged with the backlog unless the response is full.
+    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Vec<AskedPartition> {
+        let first = |queue, count| {
+            self.queues
+                .get(queue)
+                .range(cursor.next_place..)
+                .take(count)
+        };
+        let backlog = first(NextRead::Backlog, if is_full { 0 } else { PAGE_PARTITIONS });
+        let mut page: Vec<_> = first(NextRead::Always, PAGE_PARTITIONS)
+            .chain(backlog)
+            .collect();
+        page.sort_by_key(|(place, _)| **place);
+        page.truncate(PAGE_PARTITIONS);
+        cursor.is_finished = page.len() < PAGE_PARTITIONS;
+        cursor.next_place = page
+            .last()
+            .map_or(cursor.next_place, |(place, _)| **place + 1);
+        let partitions = page.into_iter().map(|(_, key)| {
             let entry = &self.partitions[&**key];
             AskedPartition {
                 key: key.clone(),
@@ -195,19 +286,18 @@ impl Session {
                 changes: entry.changes,
             }
         });
-        ready.collect()
+        partitions.collect()
     }
 
     pub fn looked(&mut self, looked: &Looked) {
         let AskedPartition { key, changes, .. } = &looked.asked;
-        let Some(entry) = self.partitions.get(key) else {
+        let Some(entry) = self.partitions.get_mut(key) else {
             return;
         };
-        let rests = looked.at_rest && entry.changes == *changes && !entry.told.lacks(&looked.data);
-        if rests {
-            drop(self.ready.remove(&entry.place))
+        if entry.changes == *changes && !entry.told.lacks(&looked.data) {
+            self.queues.put(entry, looked.next_read);
         } else {
-            drop(self.ready.insert(entry.place, entry.key.clone()))
+            self.queues.put(entry, NextRead::Always);
         }
     }
 
@@ -225,9 +315,9 @@ impl Session {
             log_start: data.log_start_offset,
         };
         if data.records.as_ref().is_some_and(|r| !r.is_empty()) {
-            self.ready.remove(&entry.place);
+            self.queues.put(entry, NextRead::OnChange);
             entry.place = self.next_place;
-            self.ready.insert(entry.place, entry.key.clone());
+            self.queues.put(entry, NextRead::Always);
             self.next_place += 1;
         }
         news

@@ -1,0 +1,263 @@
+//! The cache of fetch sessions: its limits and its evictions (KIP-227).
+//!
+//! If the cache is full, a new session replaces one that has been idle for two minutes. A follower's session also
+//! replaces those of consumers, because every write with acks=all pays for a follower that has no session.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use milena_auth::Principal;
+use milena_base::{ErrorCode, Instant, Prng};
+
+use super::{SessionsSeen, Shared, lock};
+use crate::stripes::Stripes;
+
+/// A session that has been idle for this long may be evicted.
+const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
+/// A session that has been idle for this long is closed. Its connection has also timed out by then
+/// (`connections.max.idle.ms`).
+const EXPIRED_AFTER: Duration = Duration::from_secs(600);
+/// The maximum total number of partitions in all sessions.
+const PARTITIONS_MAX: usize = 1_000_000;
+
+/// The client that sends a fetch.
+#[derive(Clone, Copy)]
+pub struct SessionOwner<'a> {
+    pub principal: &'a Arc<Principal>,
+    /// Whether it is a follower with permission to replicate. It is used only when a session is opened.
+    pub is_follower: bool,
+}
+
+pub(super) struct Open {
+    pub owner: Arc<Principal>,
+    pub session: Shared,
+}
+
+/// The sessions by id. It changes only under the lock of the [`Table`].
+#[derive(Default)]
+pub(super) struct Lookup(Stripes<Mutex<BTreeMap<i32, Open>>>);
+
+impl Lookup {
+    fn stripe(&self, id: i32) -> MutexGuard<'_, BTreeMap<i32, Open>> {
+        lock(self.0.of(id.unsigned_abs().into()))
+    }
+
+    /// The session, if it belongs to the principal. A delegation token counts as its owner.
+    pub fn find(&self, id: i32, principal: &Principal) -> Option<Shared> {
+        let stripe = self.stripe(id);
+        let open = stripe.get(&id)?;
+        (open.owner.as_str() == principal.as_str()).then(|| open.session.clone())
+    }
+}
+
+/// A session's last recorded use.
+#[derive(Clone, Copy)]
+struct Usage {
+    partitions: usize,
+    used_at: Instant,
+    is_follower: bool,
+}
+
+/// Enforces the limits on all sessions together.
+pub(super) struct Table {
+    lookup: Arc<Lookup>,
+    sessions_max: usize,
+    sessions: BTreeMap<i32, Usage>,
+    by_use: BTreeSet<(Instant, i32)>,
+    /// The sessions of consumers, by their number of partitions.
+    consumers: BTreeSet<(usize, i32)>,
+    /// The partitions of all sessions together.
+    partitions: usize,
+    /// The number of evicted sessions.
+    evicted: u64,
+    prng: Prng,
+}
+
+impl Table {
+    pub fn new(lookup: Arc<Lookup>, sessions_max: usize, prng: Prng) -> Table {
+        Table {
+            lookup,
+            sessions_max,
+            sessions: BTreeMap::new(),
+            by_use: BTreeSet::new(),
+            consumers: BTreeSet::new(),
+            partitions: 0,
+            evicted: 0,
+            prng,
+        }
+    }
+
+    pub fn statistics(&self) -> SessionsSeen {
+        SessionsSeen {
+            sessions: self.sessions.len(),
+            partitions: self.partitions,
+            evicted: self.evicted,
+        }
+    }
+
+    /// Adds a session and returns its id, or `None` if it is empty or does not fit.
+    pub fn open(
+        &mut self,
+        open: Open,
+        is_follower: bool,
+        partitions: usize,
+        now: Instant,
+    ) -> Option<i32> {
+        let usage = Usage {
+            partitions,
+            used_at: now,
+            is_follower,
+        };
+        if partitions == 0 || !self.evict_for(usage) {
+            return None;
+        }
+        let id = self.fresh_id();
+        self.insert(id, usage);
+        self.lookup.stripe(id).insert(id, open);
+        Some(id)
+    }
+
+    /// Records a session's use and its partition count. A session that no longer fits is closed, and its fetcher starts
+    /// over.
+    pub fn used(&mut self, id: i32, partitions: usize, now: Instant) -> Result<(), ErrorCode> {
+        let Some(before) = self.remove(id) else {
+            return Ok(()); // closed meanwhile, but this request still gets a response
+        };
+        let usage = Usage {
+            partitions,
+            used_at: now,
+            ..before
+        };
+        if !self.evict_for(usage) {
+            self.lookup.stripe(id).remove(&id);
+            return Err(ErrorCode::FetchSessionIdNotFound);
+        }
+        self.insert(id, usage);
+        Ok(())
+    }
+
+    pub fn close_own(&mut self, id: i32, principal: &Principal) {
+        if self.lookup.find(id, principal).is_some() {
+            self.close(id);
+        }
+    }
+
+    pub fn close(&mut self, id: i32) {
+        self.remove(id);
+        self.lookup.stripe(id).remove(&id);
+    }
+
+    pub fn expire(&mut self, now: Instant) {
+        while let Some(id) = self.idle_for(EXPIRED_AFTER, now) {
+            self.close(id);
+        }
+    }
+
+    /// The least recently used session, if it has been idle for this long.
+    fn idle_for(&self, time: Duration, now: Instant) -> Option<i32> {
+        let (used_at, id) = self.by_use.first()?;
+        (now.since(*used_at) >= time).then_some(*id)
+    }
+
+    /// Evicts sessions until one with this usage fits, and returns whether it does.
+    fn evict_for(&mut self, usage: Usage) -> bool {
+        if usage.partitions > PARTITIONS_MAX {
+            return false;
+        }
+        loop {
+            // The smallest session loses the least without its slot, and the largest frees the most partitions.
+            let consumer = if self.partitions + usage.partitions > PARTITIONS_MAX {
+                self.consumers.last()
+            } else if self.sessions.len() >= self.sessions_max {
+                self.consumers.first()
+            } else {
+                return true;
+            };
+            let consumer = consumer.filter(|_| usage.is_follower).map(|(_, id)| *id);
+            let Some(id) = self.idle_for(EVICTABLE_AFTER, usage.used_at).or(consumer) else {
+                return false;
+            };
+            self.evicted += 1;
+            self.close(id);
+        }
+    }
+
+    fn insert(&mut self, id: i32, usage: Usage) {
+        self.sessions.insert(id, usage);
+        self.partitions += usage.partitions;
+        self.by_use.insert((usage.used_at, id));
+        if !usage.is_follower {
+            self.consumers.insert((usage.partitions, id));
+        }
+    }
+
+    fn remove(&mut self, id: i32) -> Option<Usage> {
+        let usage = self.sessions.remove(&id)?;
+        self.partitions -= usage.partitions;
+        self.by_use.remove(&(usage.used_at, id));
+        self.consumers.remove(&(usage.partitions, id));
+        Some(usage)
+    }
+
+    fn fresh_id(&mut self) -> i32 {
+        loop {
+            let id = (self.prng.next_u64() & 0x7fff_ffff) as i32;
+            if id != 0 && !self.sessions.contains_key(&id) {
+                return id;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Session;
+    use super::*;
+
+    const NOW: Instant = Instant::ZERO;
+
+    fn open(table: &mut Table, is_follower: bool, partitions: usize) -> Option<i32> {
+        let open = Open {
+            owner: Arc::new(Principal::ANONYMOUS),
+            session: Arc::new(Mutex::new(Session::new(true, NOW, NOW))),
+        };
+        table.open(open, is_follower, partitions, NOW)
+    }
+
+    fn exists(table: &Table, id: i32) -> bool {
+        table.lookup.find(id, &Principal::ANONYMOUS).is_some()
+    }
+
+    #[test]
+    fn a_follower_evicts_the_smallest_consumer_and_no_follower() {
+        let mut table = Table::new(Arc::default(), 2, Prng::new(1));
+        let consumers = [5, 1].map(|partitions| open(&mut table, false, partitions).unwrap());
+        assert_eq!(open(&mut table, false, 9), None);
+        let first = open(&mut table, true, 1).unwrap();
+        assert_eq!(consumers.map(|id| exists(&table, id)), [true, false]);
+        let second = open(&mut table, true, 1).unwrap();
+        assert_eq!(open(&mut table, true, 9), None);
+        assert!(exists(&table, first) && exists(&table, second));
+        assert_eq!((table.evicted, table.partitions), (2, 2));
+    }
+
+    #[test]
+    fn consumers_do_not_use_up_the_partitions_of_followers() {
+        let mut table = Table::new(Arc::default(), 10, Prng::new(1));
+        let follower = open(&mut table, true, 1).unwrap();
+        let [small, other, large] =
+            [1, 1, PARTITIONS_MAX - 3].map(|n| open(&mut table, false, n).unwrap());
+        assert_eq!(open(&mut table, false, 1), None);
+        assert_eq!(
+            table.used(other, 3, NOW),
+            Err(ErrorCode::FetchSessionIdNotFound)
+        );
+        assert_eq!(table.used(follower, 100, NOW), Ok(()));
+        let existing = [follower, small, other, large].map(|id| exists(&table, id));
+        assert_eq!(
+            (existing, table.partitions),
+            ([true, true, false, false], 101)
+        );
+    }
+}

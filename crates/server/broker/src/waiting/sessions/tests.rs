@@ -1,0 +1,181 @@
+use std::sync::LazyLock;
+
+use super::*;
+use milena_base::Uuid;
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use milena_protocol::fetch_response::PartitionData;
+
+fn request(id: i32, epoch: i32, partitions: &[i32]) -> FetchRequest {
+    let partitions = partitions.iter().map(|&partition| FetchPartition {
+        partition,
+        ..FetchPartition::default()
+    });
+    let topic = FetchTopic {
+        topic_id: Uuid::ONE,
+        partitions: partitions.collect(),
+        ..FetchTopic::default()
+    };
+    FetchRequest {
+        session_id: id,
+        session_epoch: epoch,
+        topics: vec![topic],
+        ..FetchRequest::default()
+    }
+}
+
+fn id(partition: i32) -> TopicIdPartition {
+    TopicIdPartition::new(Uuid::ONE, partition)
+}
+
+fn owner() -> SessionOwner<'static> {
+    static PRINCIPAL: LazyLock<Arc<Principal>> = LazyLock::new(|| Arc::new(Principal::ANONYMOUS));
+    SessionOwner {
+        principal: &PRINCIPAL,
+        is_follower: false,
+    }
+}
+
+fn first_page(context: &FetchContext) -> Vec<AskedPartition> {
+    context.page(&mut Cursor::default(), false).unwrap()
+}
+
+fn sessions() -> FetchSessions {
+    FetchSessions::new(1, Duration::from_secs(5), Prng::new(1))
+}
+
+/// Simulates reading the fetch's partitions, finding this high watermark and no records.
+fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<Looked> {
+    let asked = first_page(context);
+    let ids = asked.iter().map(|s| (s, id(s.key.partition)));
+    sessions.watch(context, ids);
+    let looked = asked.into_iter().map(|asked| Looked {
+        asked,
+        data: PartitionData {
+            high_watermark,
+            log_start_offset: 0,
+            ..PartitionData::default()
+        },
+        next_read: NextRead::OnChange,
+    });
+    let looked: Vec<_> = looked.collect();
+    context.looked(&looked);
+    looked
+}
+
+/// The partitions in the response.
+fn told(context: &FetchContext, mut looked: Vec<Looked>) -> Vec<i32> {
+    context.tell(&mut looked);
+    looked.iter().map(|l| l.asked.key.partition).collect()
+}
+
+#[test]
+fn a_session_returns_only_what_changed() {
+    let sessions = sessions();
+    let first = sessions.open(&request(0, 0, &[0, 1]), 13, owner(), Instant(0));
+    let first = first.unwrap();
+    let session = first.session_id();
+    assert_ne!(session, 0);
+    assert_eq!(told(&first, look(&sessions, &first, 5)), [0, 1]);
+
+    let mut next = request(session, 1, &[]);
+    next.forgotten_topics_data = vec![ForgottenTopic {
+        topic_id: Uuid::ONE,
+        partitions: vec![1],
+        ..ForgottenTopic::default()
+    }];
+    let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
+    assert_eq!(look(&sessions, &second, 5).len(), 1, "1 was forgotten");
+    sessions.mark_changed(id(0));
+    assert!(told(&second, look(&sessions, &second, 5)).is_empty());
+    sessions.mark_changed(id(0));
+    assert_eq!(told(&second, look(&sessions, &second, 6)), [0]);
+
+    let again = sessions.open(&request(session, 1, &[]), 13, owner(), Instant(1));
+    assert_eq!(again.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
+    let by_name = sessions.open(&request(session, 2, &[]), 12, owner(), Instant(1));
+    assert_eq!(by_name.err(), Some(ErrorCode::FetchSessionTopicIdError));
+    let unknown = sessions.open(&request(session + 1, 2, &[]), 13, owner(), Instant(1));
+    assert_eq!(unknown.err(), Some(ErrorCode::FetchSessionIdNotFound));
+}
+
+#[test]
+fn a_fetch_reads_changed_partitions_and_periodically_all() {
+    let sessions = sessions();
+    let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, owner(), Instant(0));
+    let first = first.unwrap();
+    let session = first.session_id();
+    told(&first, look(&sessions, &first, 5));
+    let next = |epoch, wanted: &[i32], at| {
+        let request = request(session, epoch, wanted);
+        sessions.open(&request, 13, owner(), at).unwrap()
+    };
+    let looked_at = |context: &FetchContext| {
+        let looked = look(&sessions, context, 5);
+        let partitions = looked.iter().map(|l| l.asked.key.partition);
+        partitions.collect::<Vec<_>>()
+    };
+    // The response was complete, so the next read finds the partitions at rest.
+    assert_eq!(looked_at(&next(1, &[], Instant(1))), [0, 1, 2]);
+    let resting = next(2, &[], Instant(2));
+    assert!(looked_at(&resting).is_empty());
+    assert_eq!(sessions.mark_changed(id(1)), [session]);
+    assert!(
+        sessions.mark_changed(id(1)).is_empty(),
+        "it is ready already"
+    );
+    assert_eq!(looked_at(&resting), [1]);
+    // A partition that changes during a read is read again.
+    sessions.mark_changed(id(1));
+    let before = first_page(&resting);
+    sessions.watch(&resting, before.iter().map(|s| (s, id(1))));
+    sessions.mark_changed(id(1));
+    let data = PartitionData {
+        high_watermark: 5,
+        log_start_offset: 0,
+        ..PartitionData::default()
+    };
+    let looked = before.into_iter().map(|asked| Looked {
+        asked,
+        data: data.clone(),
+        next_read: NextRead::OnChange,
+    });
+    resting.looked(&looked.collect::<Vec<_>>());
+    assert_eq!(looked_at(&resting), [1]);
+    // Partitions that the fetcher lists again are read, and so are all of them periodically.
+    assert_eq!(looked_at(&next(3, &[2], Instant(3))), [2]);
+    let later = Instant::from_millis(5001);
+    assert_eq!(looked_at(&next(4, &[], later)), [0, 1, 2]);
+    assert!(looked_at(&next(5, &[], later)).is_empty());
+}
+
+#[test]
+fn a_session_in_use_is_not_evicted_and_an_evicted_one_is_not_found() {
+    let sessions = sessions();
+    let fetch = |id, epoch, ms| {
+        let at = Instant::from_millis(ms);
+        let context = sessions.open(&request(id, epoch, &[0]), 13, owner(), at);
+        context.map(|context| context.session_id())
+    };
+    let id = fetch(0, 0, 0).unwrap();
+    for epoch in 1..=300 {
+        assert_eq!(fetch(id, epoch, 500 * epoch as u64), Ok(id));
+    }
+    assert_eq!(fetch(0, 0, 150_000), Ok(0));
+    assert_ne!(fetch(0, 0, 270_000), Ok(0));
+    let gone = Err(ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(fetch(id, 301, 270_000), gone);
+}
+
+#[test]
+fn only_long_idle_sessions_are_evicted() {
+    let sessions = sessions();
+    let open = |at| {
+        sessions
+            .open(&request(0, 0, &[0]), 13, owner(), at)
+            .unwrap()
+    };
+    assert_ne!(open(Instant(0)).session_id(), 0);
+    assert_eq!(open(Instant(1)).session_id(), 0);
+    assert_ne!(open(Instant::from_millis(120_001)).session_id(), 0);
+    assert_eq!(sessions.seen().sessions, 1);
+}

@@ -1,0 +1,344 @@
+//! Tests the sizes, the cost and the fetch sessions of a follower that catches up.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use milena_auth::Principal;
+use milena_base::{ErrorCode, Timestamp};
+use milena_broker::{Answered, Authorizer, Lane, Operation, PeerCall, Resource, Unanswered};
+use milena_protocol::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
+use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
+use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
+use milena_protocol::{
+    AlterPartitionReassignmentsRequest, ApiKey, FetchRequest, FetchResponse, ProduceRequest,
+    Records,
+};
+use milena_records::{BatchBuilder, Codec, NewRecord};
+
+use crate::keys::{OTHER, TIMEOUT, create_at, fetched, read, register_other, sent, set};
+use crate::lone::Lone;
+
+const TOPIC: &str = "t";
+const VERSION: i16 = 11;
+const CONSUMER: i32 = -1;
+const VALUE_BYTES: usize = 1000;
+const SESSION: i32 = 77;
+
+fn start(keys: &str) -> Lone {
+    let mut lone = Lone::start(&format!("{TIMEOUT}num.replica.fetchers=1\n{keys}"));
+    register_other(&mut lone, true);
+    lone
+}
+
+/// Reassigns partition 0 to one more replica, which is out of sync.
+fn add_replica(lone: &mut Lone, replicas: [i32; 2]) {
+    let partition = ReassignablePartition {
+        partition_index: 0,
+        replicas: Some(replicas.to_vec()),
+    };
+    let request = AlterPartitionReassignmentsRequest {
+        topics: vec![ReassignableTopic {
+            name: TOPIC.into(),
+            partitions: vec![partition],
+        }],
+        ..Default::default()
+    };
+    let on = lone.connect();
+    assert_eq!(
+        lone.ask(on, 0, &request).responses[0].partitions[0].error_code,
+        0
+    );
+    lone.pass(100);
+}
+
+fn catch_up_fetches(lone: &Lone) -> Vec<FetchRequest> {
+    let calls = sent(lone, ApiKey::Fetch).into_iter().map(|(.., call)| call);
+    calls
+        .filter(|call| call.lane == Lane::CatchUp(0))
+        .map(read)
+        .collect()
+}
+
+#[test]
+fn a_catch_up_fetch_has_the_configured_limits() {
+    let mut lone =
+        start("replica.fetch.max.bytes=3000000\nreplica.fetch.response.max.bytes=40000000");
+    create_at(&mut lone, TOPIC, 1, &[OTHER]);
+    add_replica(&mut lone, [OTHER, 1]);
+    let first = &catch_up_fetches(&lone)[0];
+    assert_eq!(first.topics[0].partitions[0].partition_max_bytes, 3_000_000);
+    assert_eq!(first.max_bytes, 40_000_000);
+}
+
+#[test]
+fn a_throttled_catch_up_fetch_fits_into_the_quota() {
+    let mut lone = start("");
+    create_at(&mut lone, TOPIC, 1, &[OTHER]);
+    let on = lone.connect();
+    set(
+        &mut lone,
+        on,
+        2,
+        TOPIC,
+        "follower.replication.throttled.replicas",
+        "*".into(),
+    );
+    set(
+        &mut lone,
+        on,
+        4,
+        "1",
+        "follower.replication.throttled.rate",
+        "1000".into(),
+    );
+    add_replica(&mut lone, [OTHER, 1]);
+    // The rate is measured over 11 windows of a second.
+    assert_eq!(catch_up_fetches(&lone)[0].max_bytes, 11_000);
+}
+
+/// Opens a session for a catch-up fetch, and reports an empty log.
+fn has_an_empty_log(call: &PeerCall) -> Result<Answered, Unanswered> {
+    if call.lane != Lane::CatchUp(0) {
+        return Err(Unanswered::Unknown);
+    }
+    let topics = read::<FetchRequest>(call).topics.into_iter();
+    let responses = topics.map(|topic| FetchableTopicResponse {
+        topic_id: topic.topic_id,
+        partitions: vec![PartitionData::default()],
+        ..Default::default()
+    });
+    Ok(fetched(&FetchResponse {
+        session_id: SESSION,
+        responses: responses.collect(),
+        ..Default::default()
+    }))
+}
+
+#[test]
+fn a_fetcher_without_partitions_closes_its_session() {
+    let mut lone = start("");
+    lone.peers = has_an_empty_log;
+    create_at(&mut lone, TOPIC, 1, &[OTHER]);
+    add_replica(&mut lone, [OTHER, 1]);
+    lone.pass(5000);
+    let fetches = catch_up_fetches(&lone).into_iter();
+    let fetches: Vec<_> = fetches
+        .map(|f| (f.session_id, f.session_epoch, f.topics.len()))
+        .collect();
+    assert_eq!(fetches, [(0, 0, 1), (SESSION, -1, 0)]);
+}
+
+/// A fetch of these partitions and offsets, whose response holds four batches.
+fn fetch(
+    replica_id: i32,
+    (session_id, session_epoch): (i32, i32),
+    positions: &[(i32, i64)],
+) -> FetchRequest {
+    let partitions = positions
+        .iter()
+        .map(|&(partition, fetch_offset)| FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: 3 * VALUE_BYTES as i32 / 2,
+            ..Default::default()
+        });
+    FetchRequest {
+        replica_id,
+        session_id,
+        session_epoch,
+        min_bytes: 1,
+        max_bytes: 5 * VALUE_BYTES as i32,
+        topics: vec![FetchTopic {
+            topic: TOPIC.into(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+#[derive(Debug)]
+struct DeniesReplication;
+
+impl Authorizer for DeniesReplication {
+    fn allows(&self, _: &Principal, _: IpAddr, operation: Operation, _: Resource<'_>) -> bool {
+        !matches!(operation, Operation::ClusterAction)
+    }
+}
+
+#[test]
+fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
+    let mut lone = start("max.incremental.fetch.session.cache.slots=1");
+    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    let on = lone.connect();
+    let open = |lone: &mut Lone, replica_id| {
+        lone.ask(on, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
+            .session_id
+    };
+    let consumer = open(&mut lone, CONSUMER);
+    assert_ne!(consumer, 0);
+    lone.authorizer = Some(Arc::new(DeniesReplication));
+    assert_eq!(open(&mut lone, OTHER), 0);
+    lone.authorizer = None;
+    assert_ne!(open(&mut lone, OTHER), 0);
+    let evicted = lone.ask(on, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
+    assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
+    assert_eq!(open(&mut lone, CONSUMER), 0);
+}
+
+/// Counts the reads of partitions, each of which is authorized.
+#[derive(Debug, Default)]
+struct ReadCounter(AtomicUsize);
+
+impl Authorizer for ReadCounter {
+    fn allows(&self, _: &Principal, _: IpAddr, _: Operation, _: Resource<'_>) -> bool {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        true
+    }
+}
+
+fn produce_to_each(lone: &mut Lone, partitions: i32) {
+    let mut builder = BatchBuilder::new(Codec::NONE);
+    let record = NewRecord {
+        timestamp: Timestamp(1),
+        value: Some(&[0; VALUE_BYTES]),
+        ..Default::default()
+    };
+    builder.append(record).unwrap();
+    let batch = builder.build().to_bytes();
+    let data = (0..partitions).map(|index| PartitionProduceData {
+        index,
+        records: Some(Records::Bytes(batch.clone())),
+    });
+    let request = ProduceRequest {
+        acks: 1,
+        topic_data: vec![TopicProduceData {
+            name: TOPIC.into(),
+            partition_data: data.collect(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let on = lone.connect();
+    let response = lone.ask(on, 9, &request);
+    assert!(
+        response.responses[0]
+            .partition_responses
+            .iter()
+            .all(|p| p.error_code == 0)
+    );
+}
+
+/// Fetches two batches of each partition in one session. Returns the partitions in the order of their batches, and the
+/// number of reads.
+fn catch_up(lone: &mut Lone, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
+    let counter = Arc::new(ReadCounter::default());
+    lone.authorizer = Some(counter.clone());
+    let (on, mut session_id, mut order) = (lone.connect(), 0, Vec::new());
+    let mut offsets = vec![0; partitions as usize];
+    let mut positions: Vec<_> = (0..partitions).map(|partition| (partition, 0)).collect();
+    for epoch in 0..partitions / 2 {
+        let response = lone.ask(
+            on,
+            VERSION,
+            &fetch(replica_id, (session_id, epoch), &positions),
+        );
+        session_id = response.session_id;
+        positions.clear();
+        for data in response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
+            if data
+                .records
+                .as_ref()
+                .is_some_and(|records| !records.is_empty())
+            {
+                let offset = &mut offsets[data.partition_index as usize];
+                *offset += 1;
+                positions.push((data.partition_index, *offset));
+                order.push(data.partition_index);
+            }
+        }
+    }
+    (order, counter.0.load(Ordering::Relaxed))
+}
+
+#[test]
+fn lagging_partitions_take_turns_at_a_linear_cost() {
+    const PARTITIONS: i32 = 400;
+    let mut lone = start("");
+    create_at(&mut lone, TOPIC, PARTITIONS, &[1, OTHER]);
+    produce_to_each(&mut lone, PARTITIONS);
+    produce_to_each(&mut lone, PARTITIONS);
+    let (order, reads) = catch_up(&mut lone, OTHER, PARTITIONS);
+    assert_eq!(
+        order,
+        (0..PARTITIONS).chain(0..PARTITIONS).collect::<Vec<_>>()
+    );
+    // If each of the 200 fetches read all lagging partitions, there would be 150 reads for each partition.
+    assert!(reads < 25 * PARTITIONS as usize, "{reads} reads");
+}
+
+#[test]
+fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
+    let mut lone = start("");
+    create_at(&mut lone, TOPIC, 1, &[1]);
+    let on = lone.connect();
+    set(
+        &mut lone,
+        on,
+        2,
+        TOPIC,
+        "leader.replication.throttled.replicas",
+        "*".into(),
+    );
+    set(
+        &mut lone,
+        on,
+        4,
+        "1",
+        "leader.replication.throttled.rate",
+        "10".into(),
+    );
+    add_replica(&mut lone, [1, OTHER]);
+    (0..3).for_each(|_| produce_to_each(&mut lone, 1));
+    let has_records = |response: &FetchResponse| {
+        let mut all = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions);
+        all.any(|data| {
+            data.records
+                .as_ref()
+                .is_some_and(|records| !records.is_empty())
+        })
+    };
+    let first = lone.ask(on, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
+    assert!(has_records(&first));
+    let next = |lone: &mut Lone, epoch, positions: &[(i32, i64)]| {
+        has_records(&lone.ask(
+            on,
+            VERSION,
+            &fetch(OTHER, (first.session_id, epoch), positions),
+        ))
+    };
+    assert!(!next(&mut lone, 1, &[(0, 1)]));
+    lone.pass(200);
+    assert!(!next(&mut lone, 2, &[]));
+    set(
+        &mut lone,
+        on,
+        4,
+        "1",
+        "leader.replication.throttled.rate",
+        "1000000".into(),
+    );
+    lone.pass(200);
+    assert!(next(&mut lone, 3, &[]));
+}
