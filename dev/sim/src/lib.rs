@@ -17,6 +17,7 @@ mod bucket;
 mod calls;
 mod changes;
 mod clients;
+mod coordinator_checks;
 mod course;
 mod election_checks;
 mod faults;

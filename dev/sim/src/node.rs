@@ -12,6 +12,7 @@ use milena_config::NodeConfig;
 use milena_disk::SimDisk;
 
 use crate::bucket::BucketClient;
+use crate::coordinator_checks::CoordinatedPartition;
 use crate::link::Links;
 use crate::losses::{Copied, Forgotten};
 use crate::plan::{MILLI, SHARDS_MAX, Time};
@@ -25,6 +26,9 @@ pub const MAILBOXES: usize = NAMES.len();
 const SLOTS: usize = MAILBOXES * SHARDS_MAX;
 pub const QUORUM: usize = Index::Quorum as usize;
 pub const METADATA: usize = Index::Metadata as usize;
+pub const GROUPS: usize = Index::Groups as usize;
+pub const TRANSACTIONS: usize = Index::Transactions as usize;
+pub const SHARE_STATE: usize = Index::ShareState as usize;
 pub const LIFECYCLE: usize = Index::Lifecycle as usize;
 pub const TO_CONTROLLER: usize = Index::ToController as usize;
 pub const HOUSEKEEPING: usize = Index::Chore as usize;
@@ -243,6 +247,33 @@ impl Live {
 
     pub fn transactions(&self) -> &Transactions {
         &self.mailboxes.transactions.mailbox
+    }
+
+    /// The loaded partitions of all three coordinators.
+    pub fn coordinated(&self) -> Vec<CoordinatedPartition> {
+        let mut all = Vec::new();
+        macro_rules! list {
+            ($posted:expr, $mailbox:expr) => {
+                let coordinator = &$posted.mailbox;
+                let runtime = coordinator.coordinator().runtime();
+                all.extend(runtime.active().filter_map(|index| {
+                    Some(CoordinatedPartition {
+                        mailbox: $mailbox,
+                        topic: coordinator.topic(),
+                        index,
+                        epoch: runtime.epoch(index)?,
+                        committed: runtime.committed_offset(index)?,
+                        is_appending: coordinator.awaits_append(index),
+                    })
+                }));
+            };
+        }
+        for shard in &self.mailboxes.groups.shards {
+            list!(shard, GROUPS);
+        }
+        list!(self.mailboxes.transactions, TRANSACTIONS);
+        list!(self.mailboxes.share_states, SHARE_STATE);
+        all
     }
 
     fn held(&mut self, slot: usize) -> &mut dyn Runs {

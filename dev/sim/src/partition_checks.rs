@@ -69,6 +69,12 @@ impl Known {
         topic.is_some_and(|topic| topics.iter().any(|of| of == topic))
     }
 
+    /// The leader epoch of the committed batch with this offset. It is unknown if the partition is being compacted.
+    pub fn epoch_at(&self, offset: i64) -> Option<Epoch> {
+        let (_, batch) = self.batches.range(..=offset).next_back()?;
+        (offset <= batch.last).then_some(Epoch(batch.epoch))
+    }
+
     /// The offset up to which a leader of this epoch must have all records.
     fn exposed_before(&self, epoch: Epoch) -> i64 {
         let before = self.exposed_in.range(..epoch.0);

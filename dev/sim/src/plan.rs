@@ -178,6 +178,8 @@ pub enum Sign {
     Starts,
     /// A node writes a cleaned segment.
     Cleans,
+    /// The coordinator with this mailbox has appended records, and has not received the result yet.
+    Appends(usize),
     /// A follower truncates its log.
     Cuts,
     /// A node's record that moves a remote segment to this state is committed.

@@ -7,7 +7,7 @@ use milena_base::{Offset, TopicIdPartition};
 use milena_broker::Hosted;
 use milena_metadata::Partition;
 
-use crate::node::Rot;
+use crate::node::{Live, Rot};
 use crate::plan::Sign;
 use crate::world::{Event, World};
 
@@ -49,7 +49,10 @@ impl Signs {
         }
         let mut taken = Vec::new();
         self.waiting.retain(|(waits, fault)| {
-            let is_for_all = matches!(sign, Sign::Unfenced | Sign::Cuts | Sign::Starts);
+            let is_for_all = matches!(
+                sign,
+                Sign::Unfenced | Sign::Cuts | Sign::Starts | Sign::Appends(_)
+            );
             let takes = *waits == sign && (taken.is_empty() || is_for_all);
             if takes {
                 taken.push(*fault);
@@ -112,6 +115,19 @@ impl World {
         };
         for fault in faults {
             self.strikes_at(fault, node);
+        }
+    }
+
+    /// Injects every fault that waits for an append of this coordinator, if one is in progress.
+    pub fn look_for_append(&mut self, node: usize, mailbox: usize) {
+        let sign = Sign::Appends(mailbox);
+        let live = self.nodes[node]
+            .live
+            .as_ref()
+            .filter(|_| self.signs.waits_for(sign));
+        let mut all = live.into_iter().flat_map(Live::coordinated);
+        if all.any(|led| led.mailbox == mailbox && led.is_appending) {
+            self.seen_on(sign, node);
         }
     }
 

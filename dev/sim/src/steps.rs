@@ -7,8 +7,10 @@ use milena_base::Now;
 use milena_broker::{Outbox, Post, QuorumEvent, Reply};
 use milena_disk::Op;
 
+use crate::coordinator_checks::commits_own_records;
 use crate::node::{
-    CATCH_UP, CLEANER, Ended, FOLLOWERS, Live, METADATA, NextStep, QUORUM, mailbox_of,
+    CATCH_UP, CLEANER, Ended, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
+    TRANSACTIONS, mailbox_of,
 };
 use crate::partition_checks::broken;
 use crate::plan::{MICRO, SECOND, Time};
@@ -155,6 +157,13 @@ impl World {
             FOLLOWERS | CATCH_UP => {
                 self.look_who_is_ahead(node);
                 self.look_who_cuts(node);
+            }
+            mailbox @ (GROUPS | TRANSACTIONS | SHARE_STATE) => {
+                self.check(commits_own_records(
+                    &self.nodes[node],
+                    &self.partition_checks,
+                ));
+                self.look_for_append(node, mailbox);
             }
             CLEANER if wrote => self.it_cleans(node),
             _ => {}

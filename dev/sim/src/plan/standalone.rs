@@ -4,7 +4,10 @@
 
 use milena_base::Prng;
 
-use super::{Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, Roles, SECOND, Shape, Time};
+use super::{
+    Cut, Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, Roles, SECOND, Shape, Sign, Time, Whom,
+};
+use crate::node::{GROUPS, MAILBOXES, SHARE_STATE, TRANSACTIONS};
 
 /// Each scene has one seed in this many.
 const PERIOD: u64 = 40;
@@ -15,7 +18,14 @@ const BATCHES: u64 = 120;
 
 type Scene = fn(&mut Shape, &mut Prng) -> Vec<Fault>;
 
-const SCENES: [Scene; 4] = [unknown_epoch, failed_directory, emptied_log, lying_disk];
+const SCENES: [Scene; 6] = [
+    unknown_epoch,
+    failed_directory,
+    emptied_log,
+    lying_disk,
+    deposed_coordinator,
+    stalled_elections,
+];
 
 /// Returns the plan of a seed that belongs to one of these scenes.
 pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
@@ -134,4 +144,59 @@ fn lying_disk(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let node = shape.brokers()[prng.below(3) as usize];
     let (at, time) = (prng.below(10 * SECOND), SECOND + prng.below(8 * SECOND));
     vec![on_node(at, node, Kind::LyingDisk { time })]
+}
+
+/// Gives each of the three coordinators clients.
+fn use_all_coordinators(shape: &mut Shape) {
+    shape.members = shape.members.max(2);
+    shape.transactors = 2;
+    shape.share_members = 2;
+    shape.delay = shape.delay.min(2 * MILLI);
+}
+
+/// A coordinator's mailbox stalls right after an append, and its broker is cut off before the records are replicated.
+/// When the mailbox resumes, the broker follows a new leader that has committed other records there (KAFKA-20634).
+fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    use_all_coordinators(shape);
+    // The transactional producers finish first.
+    let mailboxes = [TRANSACTIONS, GROUPS, SHARE_STATE];
+    let mut faults = Vec::new();
+    for (round, mailbox) in (0..).zip(mailboxes) {
+        let at = SECOND + round * 8 * SECOND + prng.below(SECOND);
+        let (whom, cut) = (Whom::Nodes, Cut::Both);
+        let isolate = Kind::Isolate {
+            whom,
+            cut,
+            time: 6 * SECOND,
+        };
+        let stall = Kind::Stall {
+            mailbox,
+            time: 9 * SECOND,
+        };
+        let (on, pick) = (Some((Sign::Appends(mailbox), 0)), Pick::Seen);
+        faults.extend([isolate, stall].map(|kind| Fault { at, on, pick, kind }));
+    }
+    faults
+}
+
+/// Brokers hand over their partitions and get them back, while each broker has one stalled mailbox.
+fn stalled_elections(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
+    use_all_coordinators(shape);
+    let brokers = shape.brokers();
+    let mut faults = Vec::new();
+    for round in 0..4 {
+        let at = 2 * SECOND + round * 6 * SECOND + prng.below(SECOND);
+        for node in &brokers {
+            let mailbox = prng.below(MAILBOXES as u64) as usize;
+            let time = SECOND + prng.below(3 * SECOND);
+            faults.push(on_node(at, *node, Kind::Stall { mailbox, time }));
+        }
+        let node = brokers[prng.below(brokers.len() as u64) as usize];
+        let restart = Kind::Restart {
+            down: prng.below(300 * MILLI),
+        };
+        faults.push(on_node(at + prng.below(300 * MILLI), node, restart));
+        faults.push(on_node(at + 2 * SECOND, node, Kind::Elect));
+    }
+    faults
 }

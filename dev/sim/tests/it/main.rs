@@ -84,6 +84,16 @@ fn elections_by_log_comparison_survive_a_failed_directory_and_an_emptied_log() {
 }
 
 #[test]
+fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
+    let outcome = run_seed(14);
+    assert_eq!(outcome.failure, None);
+    assert_eq!(
+        outcome.figures.faults, 6,
+        "each coordinator is isolated and stalled"
+    );
+}
+
+#[test]
 fn one_seed_is_one_run() {
     let plan = Plan::of_seed(3);
     let first = run(&plan, Transcript::default());

@@ -1,0 +1,45 @@
+//! Checks what the group, transaction and share coordinators treat as committed.
+//!
+//! Numbers in brackets refer to INVARIANTS.md.
+
+use milena_base::{Epoch, Offset, TopicIdPartition};
+
+use crate::node::Node;
+use crate::partition_checks::{Check, PartitionChecks, broken};
+
+/// A partition of an internal topic, as its coordinator sees it.
+pub struct CoordinatedPartition {
+    pub mailbox: usize,
+    pub topic: &'static str,
+    pub index: i32,
+    pub epoch: Epoch,
+    /// The coordinator acknowledges its records below this offset.
+    pub committed: Offset,
+    /// Whether it waits for the result of an append.
+    pub is_appending: bool,
+}
+
+/// [18]: a coordinator's record is not committed if a later leader has committed another record at its offset.
+pub fn commits_own_records(node: &Node, checks: &PartitionChecks) -> Check {
+    let Some(live) = &node.live else {
+        return Ok(());
+    };
+    let image = live.broker.view.image();
+    for led in live.coordinated() {
+        let id = image
+            .topics
+            .id(led.topic)
+            .map(|topic| TopicIdPartition::new(topic, led.index));
+        let last = led.committed.0 - 1;
+        let written_in = id.and_then(|id| checks.partitions.get(&id)?.epoch_at(last));
+        if let Some(epoch) = written_in.filter(|epoch| *epoch > led.epoch) {
+            let (topic, index, own) = (led.topic, led.index, led.epoch);
+            let how = format!(
+                "{topic}-{index} on {}: the coordinator of epoch {own} committed offset {last}, which is from epoch {epoch}",
+                node.name()
+            );
+            return broken("coordinators-commit-their-own-records", how);
+        }
+    }
+    Ok(())
+}
