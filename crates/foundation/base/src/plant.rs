@@ -79,11 +79,13 @@ pub enum Plant {
     UncheckedRemoteRead,
     /// A follower that starts from remote storage does not install the producer snapshot.
     RemoteStartWithoutState,
+    /// A broker writes to a store without looking for the cluster's marker in it.
+    UnverifiedStore,
 }
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 37] = [
+    pub const ALL: [Plant; 38] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -121,6 +123,7 @@ impl Plant {
         Plant::SweepUnknownTopic,
         Plant::UncheckedRemoteRead,
         Plant::RemoteStartWithoutState,
+        Plant::UnverifiedStore,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -163,6 +166,7 @@ impl Plant {
             Plant::SweepUnknownTopic => "sweep-unknown-topic",
             Plant::UncheckedRemoteRead => "unchecked-remote-read",
             Plant::RemoteStartWithoutState => "remote-start-without-state",
+            Plant::UnverifiedStore => "unverified-store",
         }
     }
 }

@@ -17,6 +17,7 @@ use std::time::{Instant as OsInstant, SystemTime, UNIX_EPOCH};
 
 use milena_base::{Instant, Now, Timestamp};
 use milena_config::NodeConfig;
+use milena_tiered::storage::Access;
 use milena_tiered::{RemoteStorage, Store};
 
 pub use files::FileStore;
@@ -65,7 +66,7 @@ impl Opened {
     }
 
     /// Opens the remote storage of a configuration in a tool, with the process's environment. The tool then calls
-    /// [`Opened::block_on`].
+    /// [`Opened::block_on`]. It can only read, until it calls [`milena_tiered::storage::Gate::open_for_command`].
     pub fn offline(config: &NodeConfig) -> Result<Opened, OpenError> {
         let start = OsInstant::now();
         let clock = move || {
@@ -75,7 +76,9 @@ impl Opened {
                 wall: Timestamp(wall.unwrap_or_default().as_millis() as i64),
             }
         };
-        Opened::new(Settings::of(config, &environment())?, clock, || {})
+        let opened = Opened::new(Settings::of(config, &environment())?, clock, || {})?;
+        opened.storage.gate().set_access(Access::ReadOnly);
+        Ok(opened)
     }
 
     /// Runs a future of [`Opened::storage`] on this thread, which must not belong to an async runtime.

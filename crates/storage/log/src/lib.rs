@@ -30,6 +30,7 @@ pub mod names;
 mod options;
 pub mod partition_metadata;
 mod producers;
+mod proof;
 mod reader;
 mod segment;
 
@@ -46,6 +47,7 @@ pub use producers::{
     AppendOrigin, BATCHES_REMEMBERED, BatchCheck, BatchMetadata, CompletedTxn, EndMarker,
     ProducerBatch, ProducerEntry, ProducerState, format_snapshot, parse_snapshot,
 };
+pub use proof::{DeletionRequest, LogStartProof, SourceLogStart, UploadProof};
 pub use reader::{FoundOffset, LogReader, Slice};
 pub use segment::{
     AbortedTxn, OFFSET_ENTRY_BYTES, OffsetEntry, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, TimeEntry,

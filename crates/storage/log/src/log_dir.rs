@@ -215,7 +215,9 @@ impl LogDir {
         OpenHints {
             clean: self.clean,
             recovery_point,
-            log_start: of(Checkpoint::LogStart),
+            log_start: lines
+                .offset_of(Checkpoint::LogStart, partition)
+                .unwrap_or(Offset::NONE),
         }
     }
 

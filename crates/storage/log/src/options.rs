@@ -43,6 +43,8 @@ pub struct LogOptions {
     pub producer_id_expiration_ms: i64,
     /// Set if `remote.storage.enable` applies to the log.
     pub tiering: Option<Tiering>,
+    /// Whether the broker has remote storage, so that the log can be tiered the next time it is opened.
+    pub may_be_tiered: bool,
 }
 
 /// The options of a log whose older segments are in remote storage.
@@ -89,6 +91,7 @@ impl Default for LogOptions {
             file_delete_delay: Duration::from_secs(60),
             producer_id_expiration_ms: 24 * 3_600_000,
             tiering: None,
+            may_be_tiered: false,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Appends as the leader of a partition, with the flush that an append may need, and DeleteRecords.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, Timestamp, reached};
-use milena_log::{AppendError, AppendOrigin, Fault, Flush};
+use milena_log::{AppendError, AppendOrigin, DeletionRequest, Fault, Flush, LogStartProof};
 use milena_records::ValidBatch;
 
 use crate::Partition;
@@ -191,6 +191,14 @@ impl Partition {
 
     /// Raises the log start offset (DeleteRecords); −1 means the high watermark. Returns the new log start offset.
     pub fn delete_records(&self, before: Offset) -> Result<Offset, AppendRefused> {
+        self.raise_log_start(&DeletionRequest(match before {
+            Offset::NONE => self.high_watermark(),
+            offset => offset,
+        }))
+    }
+
+    /// Raises the leader's log start offset, and returns it.
+    pub fn raise_log_start(&self, proof: &dyn LogStartProof) -> Result<Offset, AppendRefused> {
         let mut inner = self.lock();
         let Inner { log, role, .. } = &mut *inner;
         let (Some(log), Role::Leader(_)) = (log, role) else {
@@ -201,15 +209,10 @@ impl Partition {
             let why = format!("records of {} are compacted, not deleted", self.name);
             return Err(AppendRefused::Refused(ErrorCode::PolicyViolation, why));
         }
-        let high_watermark = self.high_watermark();
-        let target = match before {
-            Offset::NONE => high_watermark,
-            offset => offset,
-        };
-        if target < Offset::ZERO || target > high_watermark {
+        if !(Offset::ZERO..=self.high_watermark()).contains(&proof.log_start()) {
             return Err(refused(ErrorCode::OffsetOutOfRange));
         }
-        log.advance_log_start(target);
+        log.advance_log_start(proof);
         Ok(self.reader().log_start())
     }
 

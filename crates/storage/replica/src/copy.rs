@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use milena_base::{Epoch, Now, Offset, reached};
-use milena_log::{AppendError, Fault, Log, LogReader, ReadError};
+use milena_log::{AppendError, Fault, Log, LogReader, ReadError, SourceLogStart};
 use milena_records::check_replicated;
 
 use crate::follow::truncation_point;
@@ -71,7 +71,7 @@ pub fn copy_some(
         copy.truncate_to(target, now)?;
         return Ok(0);
     }
-    copy.advance_log_start(start.min(copy.log_end()));
+    copy.advance_log_start(&SourceLogStart(start.min(copy.log_end())));
     let slice = match read {
         Ok(slice) => slice.file,
         // The log was truncated, or its start moved, between the two reads. The next call sees it.

@@ -5,7 +5,7 @@
 //! because two fetchers may briefly copy the same partition.
 
 use milena_base::{Epoch, ErrorCode, Now, Offset, reached};
-use milena_log::{Flush, Log, RemoteState};
+use milena_log::{Flush, Log, RemoteState, SourceLogStart};
 use milena_records::ValidBatch;
 
 use crate::append::refused;
@@ -102,7 +102,7 @@ impl Partition {
         let moved = self.raise_high_watermark(inner, high_watermark.min(log_end));
         let start = log_start.min(self.high_watermark());
         self.following(inner, leader_epoch)?
-            .advance_log_start(start);
+            .advance_log_start(&SourceLogStart(start));
         Ok(moved)
     }
 

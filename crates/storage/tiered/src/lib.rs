@@ -17,6 +17,7 @@ pub mod store;
 pub use catalog::{Catalog, RemoteLog};
 pub use segment::{SegmentId, SegmentMetadata, SegmentState};
 pub use storage::{
-    IndexKind, RecordRange, RemoteError, RemoteRecords, RemoteStorage, StorageSettings,
+    DeletionProof, IndexKind, RecordRange, RemoteError, RemoteRecords, RemoteStorage,
+    StorageSettings,
 };
 pub use store::{Runtime, Store, StoreError};

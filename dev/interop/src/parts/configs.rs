@@ -94,6 +94,7 @@ const OWN: &[&str] = &[
     "remote.storage.backup.interval.ms",
     "remote.storage.cache.bytes",
     "remote.storage.deletion.enable",
+    "remote.storage.marker.id",
     "remote.storage.read.only",
     "remote.storage.upload.max.age.ms",
     "remote.storage.url",

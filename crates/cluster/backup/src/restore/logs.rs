@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::{Epoch, Now, Offset, TopicIdPartition, TopicPartition};
 use milena_disk::Disk;
-use milena_log::{Cleanup, Closed, Log, LogDir, LogOptions, OpenHints, Tiering};
+use milena_log::{Cleanup, Closed, Log, LogDir, LogOptions, OpenHints, SourceLogStart, Tiering};
 use milena_node_dirs::recovery::EPOCH_STEP;
 use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBatch, marker_batch};
 use milena_tiered::catalog::{self, MetadataRecord, partition_for};
@@ -220,7 +220,8 @@ impl NewLog {
     }
 
     fn close(mut self, start: Offset) -> Result<Closed, Error> {
-        self.log.advance_log_start(start.min(self.log.log_end()));
+        self.log
+            .advance_log_start(&SourceLogStart(start.min(self.log.log_end())));
         self.log.close_cleanly(self.now).map_err(Error::local)
     }
 }

@@ -45,7 +45,10 @@ impl<H: Host> Writer<H> {
             for piece in pieces.iter().filter(is_outdated) {
                 self.storage
                     .store()
-                    .delete(&self.layout.piece(id, piece))
+                    .delete(
+                        &self.layout.piece(id, piece),
+                        &super::Superseded(&self.layout.partition_dir(id)),
+                    )
                     .await?;
             }
         }

@@ -54,6 +54,15 @@ pub struct LedPartition {
     pub delete_retention_ms: i64,
 }
 
+/// A newer backup has replaced the objects below this directory.
+struct Superseded<'a>(&'a str);
+
+impl milena_tiered::DeletionProof for Superseded<'_> {
+    fn covers(&self, key: &str) -> bool {
+        key.starts_with(self.0)
+    }
+}
+
 /// Writes one broker's part of the backups.
 struct Writer<H> {
     host: H,
@@ -250,7 +259,10 @@ impl<H: Host> Writer<H> {
         // This bounds the work after a long time without deletions.
         for object in older.iter().take(METADATA_BACKUPS_KEPT) {
             self.delete_removed_topics(&object.key, image).await?;
-            self.storage.store().delete(&object.key).await?;
+            self.storage
+                .store()
+                .delete(&object.key, &Superseded(&self.layout.metadata_dir()))
+                .await?;
         }
         Ok(())
     }
@@ -266,7 +278,10 @@ impl<H: Host> Writer<H> {
         removed.retain(|id| image.topics.get(*id).is_none());
         for id in removed {
             for object in list(&self.storage, &self.layout.topic_dir(id)).await? {
-                self.storage.store().delete(&object.key).await?;
+                self.storage
+                    .store()
+                    .delete(&object.key, &Superseded(&self.layout.topic_dir(id)))
+                    .await?;
             }
         }
         Ok(())

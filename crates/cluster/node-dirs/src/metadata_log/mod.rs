@@ -17,8 +17,8 @@ use bytes::Bytes;
 use milena_base::{Epoch, Now, Offset, TopicPartition, Uuid};
 use milena_disk::{Disk, read_all};
 use milena_log::{
-    AppendError, AppendOrigin, Cleanup, Log, LogAppended, LogOptions, LogReader, OpenHints, Opened,
-    ReadError, names,
+    AppendError, AppendOrigin, Cleanup, DeletionRequest, Log, LogAppended, LogOptions, LogReader,
+    OpenHints, Opened, ReadError, names,
 };
 use milena_raft::{
     Fault, METADATA_TOPIC, OffsetAndEpoch, QUORUM_STATE_FILE, QuorumState, ReplicatedLog,
@@ -346,7 +346,7 @@ impl ReplicatedLog for MetadataLog {
     }
 
     fn delete_before(&mut self, id: SnapshotId, now: Now) -> Result<(), Fault> {
-        self.log.advance_log_start(id.offset);
+        self.log.advance_log_start(&DeletionRequest(id.offset));
         // The high watermark is at least the end of the snapshot, and only segments below the log start offset are
         // deleted.
         self.log.retention(now, id.offset).map_err(log_fault)?;

@@ -129,7 +129,7 @@ impl Manager {
         {
             self.start_upload(id, now, out);
         }
-        while self.options.may_delete
+        while self.storage.gate().may_delete()
             && self
                 .deletions
                 .has_slot(running(self, false), self.options.deletions_max, now.mono)

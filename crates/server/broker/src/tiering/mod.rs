@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use milena_base::{Instant, Now, Prng, TopicIdPartition};
 use milena_quota::Rate;
+use milena_tiered::storage::{Access, Identity};
 use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use crate::broker::Broker;
@@ -139,6 +140,9 @@ impl Manager {
 
     fn on_published(&mut self, changed: &[TopicIdPartition], now: Now) {
         self.options = Options::of(self.broker.view.layers().current());
+        let gate = self.storage.gate();
+        gate.set_access(Access::of(self.broker.view.layers().current()));
+        gate.set_identity(Identity::Named);
         if self.topic.follow_metadata() {
             self.reload(now);
         }

@@ -4,9 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::{
-    Epoch, Instant, Now, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted, reached,
-};
+use milena_base::{Epoch, Instant, Now, Offset, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_config::TopicSettings;
 use milena_log::{LeaderEpochs, Log, SegmentSummary};
 use milena_metadata::{ConfigResource, Image, Topic};
@@ -216,9 +214,7 @@ impl Manager {
     fn forget_uploads(&self, id: TopicIdPartition) -> Option<()> {
         let hosted = self.broker.partitions.hosted_open(id)?;
         let _begun = self.broker.partitions.begin_unless_silent(&hosted)?;
-        hosted
-            .partition
-            .with_log(|log| log.set_highest_remote(None))
+        hosted.partition.with_log(|log| log.set_uploaded(None))
     }
 
     /// Activates the partitions whose tickets are reached.
@@ -338,8 +334,9 @@ impl Manager {
         let (mut local, highest_remote, unknown_below) = hosted.partition.with_log(|log| {
             let unknown_below = restore_epochs(&hosted, log, &remote);
             let local = local_log(&hosted, log);
+            let uploaded = plan::uploaded(&remote, &local);
+            log.set_uploaded(uploaded.as_ref().map(|proof| proof as _));
             let highest_remote = plan::highest_remote(&remote, &local);
-            log.set_highest_remote(highest_remote);
             (local, highest_remote, unknown_below)
         })?;
         if let Some(offset) = unknown_below {
@@ -417,7 +414,7 @@ impl Manager {
             self.uploads.enqueue(id);
         }
         // While deletion is disabled, expired records stay readable.
-        let may_delete = self.options.may_delete;
+        let may_delete = self.storage.gate().may_delete();
         let retention = if may_delete {
             tracked.retention
         } else {
@@ -448,11 +445,10 @@ impl Manager {
         let Some(age_ms) = self.options.upload_age_ms_max else {
             return;
         };
-        let before = Timestamp(now.wall.0.saturating_sub(age_ms));
         let _begun = self.broker.partitions.begin_in(hosted);
         let rolled = hosted
             .partition
-            .with_log(|log| log.roll_if_older(before, now.mono));
+            .with_log(|log| log.roll_if_older(age_ms, now));
         if let Some(Err(fault)) = rolled {
             self.broker.partitions.on_fault(fault, out);
         }

@@ -7,8 +7,9 @@ use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
     Layers, NodeConfig, OwnKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
 };
-use milena_log::LogOptions;
+use milena_log::{LogOptions, Tiering};
 use milena_metadata::{ConfigResource, Image};
+use milena_tiered::storage::Access;
 use tracing::warn;
 
 use super::{View, topic_rules};
@@ -51,6 +52,18 @@ fn limit_tiering(settings: &mut TopicSettings, topic: &str, config: &NodeConfig)
     }
     settings.remote_log_copy_disable |=
         !config.has_remote_storage() || config.boolean("remote.storage.read.only");
+}
+
+/// Without uploads, retention would raise the log start offset of a tiered log and delete records that were never
+/// uploaded. While deletion is disabled, it deletes only the local copies of uploaded segments instead.
+fn keep_log_start(options: &mut LogOptions) {
+    if let Some(tiering) = options.tiering.as_mut().filter(|it| it.is_copy_disabled) {
+        *tiering = Tiering {
+            local_retention_ms: options.retention_ms,
+            local_retention_bytes: options.retention_bytes,
+            is_copy_disabled: false,
+        };
+    }
 }
 
 impl View {
@@ -128,6 +141,11 @@ impl View {
     pub(crate) fn log_options(&self, settings: &TopicSettings, id: TopicIdPartition) -> LogOptions {
         let layers = self.layers.load();
         let expiration = layers.current().int("producer.id.expiration.ms");
-        topic_rules::log_options(settings, id, i64::from(expiration))
+        let mut options = topic_rules::log_options(settings, id, i64::from(expiration));
+        options.may_be_tiered = layers.current().has_remote_storage();
+        if Access::of(layers.current()) != Access::Full {
+            keep_log_start(&mut options);
+        }
+        options
     }
 }

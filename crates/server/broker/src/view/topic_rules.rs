@@ -54,6 +54,7 @@ pub(crate) fn log_options(
         file_delete_delay: Duration::from_millis(settings.file_delete_delay_ms.max(0) as u64),
         producer_id_expiration_ms,
         tiering: settings.remote_storage_enable.then(|| tiering(settings)),
+        may_be_tiered: false,
     }
 }
 

@@ -116,7 +116,7 @@ fn the_simulated_store_conforms() {
 fn the_s3_store_conforms() {
     let mock = Mock::start();
     let opened = open(&s3_lines(mock.port, "bucket"));
-    opened.block_on(check(opened.storage.store(), true));
+    opened.block_on(check(&*opened.store, true));
     assert!(mock.state().uploads.is_empty());
 }
 
@@ -130,7 +130,7 @@ fn the_gcs_store_conforms() {
          remote.storage.option.part_bytes=5242880",
         mock.port
     ));
-    opened.block_on(check(opened.storage.store(), true));
+    opened.block_on(check(&*opened.store, true));
     assert!(mock.state().uploads.is_empty());
 }
 
@@ -139,7 +139,7 @@ fn the_file_store_conforms_and_stays_in_its_root() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().join("bucket");
     let opened = open(&format!("remote.storage.url=file://{}", root.display()));
-    let store = opened.storage.store();
+    let store = &*opened.store;
     opened.block_on(check(store, true));
     assert_eq!(std::fs::read_dir(root.join(".uploads")).unwrap().count(), 0);
     let outside = directory.path().join("outside");

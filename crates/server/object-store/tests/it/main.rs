@@ -7,11 +7,28 @@ mod servers;
 mod settings;
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
 
 use milena_config::{NodeConfig, Properties};
 use milena_object_store::{OpenError, Opened, Settings};
+use milena_tiered::Store;
 
 const SECRET: &str = "dmVyeS1zZWNyZXQta2V5";
+
+/// Remote storage, and its store without the gate.
+struct Rig {
+    opened: Opened,
+    store: Arc<dyn Store>,
+}
+
+impl Deref for Rig {
+    type Target = Opened;
+
+    fn deref(&self) -> &Opened {
+        &self.opened
+    }
+}
 
 fn config(lines: &str) -> NodeConfig {
     let text = format!(
@@ -23,21 +40,20 @@ fn config(lines: &str) -> NodeConfig {
     NodeConfig::from_properties(&properties).unwrap().0
 }
 
-fn open_with(lines: &str, variables: &[(&str, &str)]) -> Result<Opened, OpenError> {
+fn open_with(lines: &str, variables: &[(&str, &str)]) -> Result<Rig, OpenError> {
     let all = variables
         .iter()
         .chain(&[("AWS_EC2_METADATA_DISABLED", "true")]);
     let environment: BTreeMap<_, _> = all
         .map(|(name, value)| (name.to_string(), value.to_string()))
         .collect();
-    Opened::new(
-        Settings::of(&config(lines), &environment)?,
-        Default::default,
-        || {},
-    )
+    let settings = Settings::of(&config(lines), &environment)?;
+    let store = settings.store()?;
+    let opened = Opened::new(settings, Default::default, || {})?;
+    Ok(Rig { opened, store })
 }
 
-fn open(lines: &str) -> Opened {
+fn open(lines: &str) -> Rig {
     open_with(lines, &[]).unwrap_or_else(|error| panic!("{error}"))
 }
 

@@ -16,7 +16,7 @@ fn status(status: u16, code: &str) -> Fault {
 fn transient_failures_are_retried_a_bounded_number_of_times() {
     let mock = Mock::start();
     let opened = open(&s3_lines(mock.port, "bucket"));
-    let store = opened.storage.store();
+    let store = &*opened.store;
     mock.state()
         .faults
         .extend([status(503, "SlowDown"), Fault::CutOff]);
@@ -43,9 +43,7 @@ fn a_request_without_a_response_times_out() {
     let mock = Mock::start();
     let opened = open(&(s3_lines(mock.port, "bucket") + "remote.storage.option.timeout_ms=50"));
     mock.state().faults.push_back(Fault::Hang);
-    let error = opened
-        .block_on(opened.storage.store().get("key", 10))
-        .unwrap_err();
+    let error = opened.block_on(opened.store.get("key", 10)).unwrap_err();
     assert_eq!(
         error,
         StoreError::Unavailable("s3://bucket: timed out after 0.05 s".into())
@@ -61,7 +59,7 @@ fn the_probe_names_a_wrong_bucket_or_key_without_secrets() {
         wrong.block_on(wrong.storage.probe("1", true)),
         Err(StoreError::Refused(message.into()))
     );
-    assert!(wrong.block_on(wrong.storage.store().delete("key")).is_err());
+    assert!(wrong.block_on(wrong.store.delete("key")).is_err());
     let opened = open(&s3_lines(mock.port, "bucket"));
     mock.state()
         .faults
@@ -92,9 +90,7 @@ fn a_signature_in_the_url_is_not_in_the_error() {
     mock.state()
         .faults
         .push_back(status(403, "AuthenticationFailed"));
-    let error = opened
-        .block_on(opened.storage.store().get("key", 1))
-        .unwrap_err();
+    let error = opened.block_on(opened.store.get("key", 1)).unwrap_err();
     assert!(mock.state().requests[0].contains(&SECRET.to_lowercase()));
     assert_eq!(
         error.to_string(),
@@ -112,9 +108,9 @@ fn credentials_come_from_the_options_the_environment_or_a_file_that_changes() {
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_SESSION_TOKEN", "session"),
     ];
-    let request = |opened: &milena_object_store::Opened| {
+    let request = |opened: &crate::Rig| {
         opened
-            .block_on(opened.storage.store().put("key", "x".into()))
+            .block_on(opened.store.put("key", "x".into()))
             .unwrap();
         mock.state().requests.pop().unwrap()
     };

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use hyper::Method;
 use milena_http_client::{Client, Options, Request, Url};
-use milena_object_store::Opened;
 use milena_tiered::StoreError;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::azure::{AzureAccessKey, AzureAuthorizer, AzureCredential};
@@ -71,8 +70,8 @@ fn test(
         response.is_ok_and(|it| it.status().is_success() || it.status() == 409)
     };
     assert!((0..150).any(is_created), "the bucket was not created");
-    opened.block_on(check(opened.storage.store(), can_abort));
-    let probe = |opened: Opened| opened.block_on(opened.storage.probe("1", true));
+    opened.block_on(check(&*opened.store, can_abort));
+    let probe = |opened: crate::Rig| opened.block_on(opened.storage.probe("1", true));
     assert_eq!(probe(opened), Ok(()));
     for (bucket, secret, reason) in [
         ("other", SECRET, "does not exist"),

@@ -12,6 +12,7 @@ use crate::error::Fault;
 use crate::log::{Deletion, Flush, Log, Segments};
 use crate::names::FileKind;
 use crate::options::Cleanup;
+use crate::proof::LogStartProof;
 use crate::segment::{Segment, rename_to_deleted};
 
 /// A timestamp is reported only if it is further ahead than this. Records arrive while a check of many logs is running,
@@ -149,13 +150,23 @@ impl Log {
         if let Some(ms_max) = ms_max {
             let why = || format!("{prefix}retention.ms is {ms_max}");
             let mut from_future = None;
-            self.drop_while(&mut done, check, why, |segment, _| {
+            // Records with old timestamps would otherwise become a remote segment at every check.
+            let arrival = match check.removal {
+                Removal::LocalCopy => self.first_arrival()?,
+                Removal::Records => Timestamp::NONE,
+            };
+            self.drop_while(&mut done, check, why, |segment, next| {
                 let newest = segment.age_timestamp()?;
                 let time = if newest > now.wall {
                     from_future = Some((segment.base(), newest));
                     segment.written_at()?
                 } else {
                     newest
+                };
+                let time = if next.is_none() {
+                    time.max(arrival)
+                } else {
+                    time
                 };
                 Ok(now.wall.0 - time.0 > ms_max)
             })?;
@@ -237,17 +248,24 @@ impl Log {
             self.allow_gaps(start)?; // a power cut may bring some of the segments back
         }
         match removal {
-            Removal::Records => self.raise_log_start(start),
+            Removal::Records => {
+                self.raise_log_start(start);
+                if self.options.may_be_tiered || self.options.tiering.is_some() {
+                    // After a crash, a tiered log starts at its first leader epoch, and would expect these records in
+                    // remote storage.
+                    self.write_epochs_unless_full()?;
+                }
+            }
             Removal::LocalCopy => self.raise_local_start(start)?,
         }
         self.shared.segments.store(Arc::new(segments));
         self.delete_files(&gone, now)
     }
 
-    /// Raises the log start offset to `offset`, for DeleteRecords or for a follower of a leader that did the same. The
-    /// caller knows that `offset` is not above the high watermark. Returns whether the log start offset moved; it never
-    /// decreases.
-    pub fn advance_log_start(&mut self, offset: Offset) -> bool {
+    /// Raises the log start offset. The caller knows that the new one is not above the high watermark. Returns whether
+    /// the log start offset moved; it never decreases.
+    pub fn advance_log_start(&mut self, proof: &dyn LogStartProof) -> bool {
+        let offset = proof.log_start();
         let moves = offset > self.log_start();
         if moves {
             self.raise_log_start(offset);
@@ -255,7 +273,7 @@ impl Log {
         moves
     }
 
-    fn raise_log_start(&mut self, offset: Offset) {
+    pub(super) fn raise_log_start(&mut self, offset: Offset) {
         if offset <= self.log_start() {
             return;
         }

@@ -111,6 +111,20 @@ impl Log {
         Ok(())
     }
 
+    /// Writes the leader epoch checkpoint if it has changed and there is space for it.
+    pub(crate) fn write_epochs_unless_full(&mut self) -> Result<(), Fault> {
+        if !self.epochs_version.is_dirty() {
+            return Ok(());
+        }
+        let (version, text) = (self.epochs_version.current, self.epochs_text());
+        match write_epochs(&self.shared.env, &text, version, &self.epochs_written) {
+            Err(error) if milena_disk::is_full(&error) => return Ok(()),
+            written => self.guard(written)?,
+        }
+        self.epochs_version.durable = version;
+        Ok(())
+    }
+
     /// Records a failed flush. The log then rejects appends, unless the flush only ran out of file descriptors or
     /// memory, in which case the next flush retries it.
     pub fn flush_failed(&mut self, fault: &Fault) {

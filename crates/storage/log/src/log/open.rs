@@ -52,7 +52,7 @@ pub struct OpenHints {
     pub clean: bool,
     /// The recovery point from the checkpoint; 0 if it has no line for the partition, −1 if the file cannot be read.
     pub recovery_point: Offset,
-    /// The log start offset from the checkpoint; 0 if it has no line for the partition.
+    /// The log start offset from the checkpoint; −1 if it has no line for the partition.
     pub log_start: Offset,
 }
 
@@ -84,6 +84,8 @@ struct LogLoader<'a> {
     env: Arc<Env>,
     options: &'a LogOptions,
     hints: OpenHints,
+    /// Whether the checkpoint has the log start offset of a clean stop.
+    is_start_exact: bool,
     now: Now,
     segments: Segments,
     /// Segments whose index files are missing or have an impossible length.
@@ -143,7 +145,11 @@ impl LogLoader<'_> {
         let mut loader = LogLoader {
             env: Arc::clone(env),
             options: &options,
-            hints,
+            hints: OpenHints {
+                log_start: hints.log_start.max(Offset::ZERO),
+                ..hints
+            },
+            is_start_exact: hints.clean && hints.log_start >= Offset::ZERO,
             now,
             segments: Segments::new(),
             damaged: BTreeSet::new(),
@@ -242,20 +248,24 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// The log start offset. A tiered log may begin before its first segment, but not before its leader epochs, which
-    /// are durable before a local segment is deleted.
+    /// The log start offset. A tiered log may begin before its first segment. After a crash, it does not begin before its
+    /// leader epochs, which are durable before a local segment is deleted.
     fn start(&self) -> Offset {
-        if self.options.tiering.is_some() {
-            let start = self.epochs_start.unwrap_or(Offset::ZERO);
-            start.min(self.local_start()).max(self.hints.log_start)
-        } else {
-            self.local_start()
+        if self.options.tiering.is_none() {
+            return self.local_start();
         }
+        let start = self.epochs_start.unwrap_or(Offset::ZERO);
+        // The first remote records may have no leader epoch, if they have an old message format.
+        if self.is_start_exact && start < self.local_start() {
+            return self.hints.log_start;
+        }
+        start.min(self.local_start()).max(self.hints.log_start)
     }
 
     fn tiers(&self, start: Offset, local_start: Offset) -> Tiers {
         let tiers = Tiers::new(self.options.tiering.is_some(), start, local_start);
-        tiers.set_epochs_lost(self.epochs_start.is_none() && start < local_start);
+        let are_missing = self.epochs_start.is_none_or(|first| start < first);
+        tiers.set_epochs_lost(are_missing && start < local_start);
         tiers
     }
 
@@ -448,6 +458,9 @@ impl LogLoader<'_> {
         let epochs_end = if is_emptied { next + 1 } else { next };
         self.epochs.truncate_from_end(epochs_end);
         self.epochs_dirty |= self.epochs.truncate_from_start(self.hints.log_start);
+        if self.options.may_be_tiered {
+            self.epochs_dirty |= self.epochs.truncate_from_start(start);
+        }
         let bases = self.segments.iter().map(|segment| segment.base()).collect();
         if !self.hints.clean {
             // Remove the snapshots after the log end first, so that the newest valid one stays for the next recovery.

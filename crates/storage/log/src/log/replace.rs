@@ -30,7 +30,7 @@ impl Log {
         }
         self.set_options(other.options.clone());
         self.set_highest_remote(other.reader().highest_remote());
-        self.advance_log_start(other.log_start());
+        self.raise_log_start(other.log_start());
         let are_lost = other.reader().lacks_remote_epochs();
         self.shared.tiers.set_epochs_lost(are_lost);
         let epochs = other.shared.epochs.load_full();

@@ -79,6 +79,9 @@ impl Log {
         self.shared.segments.store(Arc::new(segments));
         self.active = active;
         self.appender = Appender::new(now.wall);
+        if self.active.size() == 0 {
+            self.appender.note_empty(now.wall);
+        }
         self.publish_log_end();
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use bytes::Bytes;
-use milena_base::{Instant, Now, Offset, Plant, Timestamp, planted, reached};
+use milena_base::{Epoch, Now, Offset, Plant, Timestamp, planted, reached};
 use milena_disk::FileSlice;
 
 use super::recover::replay_to;
@@ -19,6 +19,7 @@ use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, Malformed};
 use crate::names::FileKind;
 use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
+use crate::proof::UploadProof;
 use crate::reader::LogReader;
 use crate::segment::Segment;
 
@@ -192,12 +193,30 @@ impl LogReader {
 }
 
 impl Log {
-    /// Records that the log is uploaded up to and including this offset. Local retention deletes nothing above it.
-    pub fn set_highest_remote(&mut self, offset: Option<Offset>) {
+    /// Records how far the log is uploaded. Local retention deletes nothing above that, and nothing without a proof.
+    pub fn set_uploaded(&mut self, proof: Option<&dyn UploadProof>) {
+        self.set_highest_remote(proof.map(UploadProof::highest_remote));
+    }
+
+    pub(super) fn set_highest_remote(&mut self, offset: Option<Offset>) {
         let offset = offset.filter(|_| self.options.tiering.is_some());
         let offset = offset.map_or(Offset::NONE, |offset| offset.min(self.log_end() - 1));
         let highest_remote = &self.shared.tiers.highest_remote;
         highest_remote.store(offset.0, Ordering::Release);
+    }
+
+    /// Assigns epoch 0 to the offsets before the first leader epoch, because remote segments are found by epoch. Those
+    /// are messages of formats 0 and 1, or offsets that were compacted before this replica copied the log.
+    pub fn cover_with_epochs(&mut self) {
+        let start = self.log_start();
+        let is_local = start == self.shared.local_start() && start < self.log_end();
+        if is_local && self.shared.epochs.load().epoch_for(start).is_none() {
+            reached("offsets without a leader epoch are assigned one");
+            self.restore_epoch(EpochEntry {
+                epoch: Epoch::ZERO,
+                start_offset: start,
+            });
+        }
     }
 
     /// Adds a leader epoch of remote records, below the known ones. See [`LogReader::lacks_remote_epochs`].
@@ -239,7 +258,7 @@ impl Log {
             let start = self.log_start();
             self.update_epochs(|epochs| epochs.truncate_from_start(start));
         } else {
-            self.advance_log_start(self.shared.local_start());
+            self.raise_log_start(self.shared.local_start());
             self.shared.tiers.clear();
         }
     }
@@ -311,24 +330,22 @@ impl Log {
         })
     }
 
-    /// Rolls the active segment if its first record is older than `before`, so that it can be uploaded. The next flush
-    /// includes the closed segment.
-    pub fn roll_if_older(&mut self, before: Timestamp, now: Instant) -> Result<bool, Fault> {
+    /// When the first record of the active segment arrived.
+    pub(super) fn first_arrival(&mut self) -> Result<Timestamp, Fault> {
         if self.active.size() == 0 {
+            return Ok(Timestamp::NONE);
+        }
+        let arrival = self.appender.first_arrival(&self.active);
+        self.guard(arrival)
+    }
+
+    /// Rolls the active segment if its first record arrived more than `age_ms` ago, so that it can be uploaded. The next
+    /// flush includes the closed segment.
+    pub fn roll_if_older(&mut self, age_ms: i64, now: Now) -> Result<bool, Fault> {
+        if self.active.size() == 0 || now.wall.0 - self.first_arrival()?.0 <= age_ms {
             return Ok(false);
         }
-        let (first, written) = (self.active.first_timestamp(), self.active.written_at());
-        let (first, written) = (self.guard(first)?, self.guard(written)?);
-        // The time of the last write applies if the record has no timestamp, or one in the future.
-        let first = first.filter(|first| first.0 >= 0).unwrap_or(written);
-        if first.min(written) >= before {
-            return Ok(false);
-        }
-        // The wall clock is only the new segment's creation time, which matters for records without timestamps.
-        drop(self.roll(Now {
-            mono: now,
-            wall: before,
-        })?);
+        drop(self.roll(now)?);
         Ok(true)
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct Appender {
     first_timestamp: Option<Timestamp>,
     /// The time when the segment was created or opened. It gives the age if there are no timestamps.
     created: Timestamp,
+    /// When the first batch arrived; `None` if the segment had records when it was opened.
+    first_arrival: Option<Timestamp>,
 }
 
 /// The fields of an appended batch for the indexes.
@@ -65,7 +67,22 @@ impl Appender {
             bytes_since_index: 0,
             first_timestamp: None,
             created,
+            first_arrival: None,
         }
+    }
+
+    /// Records that the segment is empty at this time, so that its first batch cannot have arrived earlier.
+    pub(crate) fn note_empty(&mut self, now: Timestamp) {
+        self.first_arrival = Some(now);
+    }
+
+    /// When the first batch of the segment arrived. After a restart, its timestamp is the best estimate.
+    pub(crate) fn first_arrival(&self, segment: &Segment) -> io::Result<Timestamp> {
+        let first = match self.first_arrival {
+            None => segment.first_timestamp()?.filter(|first| first.0 >= 0),
+            known => known,
+        };
+        Ok(first.unwrap_or(self.created).min(segment.written_at()?))
     }
 
     pub(crate) fn created(&self) -> Timestamp {
@@ -82,6 +99,7 @@ impl Appender {
     ) -> io::Result<bool> {
         let size = segment.size();
         if size == 0 {
+            self.note_empty(now);
             return Ok(segment.relative(batch.last_offset).is_none());
         }
         let too_long = u64::from(size) + u64::from(batch.size) > u64::from(options.segment_bytes);

@@ -1,7 +1,9 @@
 //! The operations of a log, one by one.
 
 use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
-use milena_log::{AppendError, AppendOrigin, Log, LogOptions, OpenHints, ReadError};
+use milena_log::{
+    AppendError, AppendOrigin, DeletionRequest, Log, LogOptions, OpenHints, ReadError,
+};
 
 use crate::harness::*;
 
@@ -381,7 +383,7 @@ fn truncation_forgets_producers_below_the_log_start_offset() {
     append(&mut log, producer_batch(4, 0, 0, 1, false));
     append(&mut log, producer_batch(5, 0, 0, 1, false));
     append(&mut log, producer_batch(6, 0, 0, 1, false));
-    log.advance_log_start(Offset(2));
+    log.advance_log_start(&DeletionRequest(Offset(2)));
     assert_eq!(log.active_producers().len(), 4);
     assert!(log.truncate_to(Offset(3), at(1_000)).expect("it truncates"));
     let left: Vec<i64> = log

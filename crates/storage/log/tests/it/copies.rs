@@ -1,7 +1,7 @@
 //! A copy of a log whose log start offset lies within a batch, after DeleteRecords.
 
 use milena_base::{Epoch, Offset};
-use milena_log::Log;
+use milena_log::{DeletionRequest, Log};
 use milena_records::check_replicated;
 
 use crate::harness::*;
@@ -12,7 +12,7 @@ fn with_start_within(home: &Home) -> Log {
     append(&mut log, batch(6, 10, 500));
     append(&mut log, producer_batch(3, 0, 0, 4, false));
     append(&mut log, producer_batch(3, 0, 4, 2, false));
-    log.advance_log_start(Offset(8));
+    log.advance_log_start(&DeletionRequest(Offset(8)));
     log
 }
 

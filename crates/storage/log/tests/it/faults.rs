@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 
 use milena_base::{Epoch, Offset};
 use milena_disk::{Op, SimDisk};
-use milena_log::{AppendError, AppendOrigin, Log, LogOptions};
+use milena_log::{AppendError, AppendOrigin, DeletionRequest, Log, LogOptions};
 
 use crate::harness::*;
 
@@ -199,7 +199,7 @@ fn an_emptied_log_keeps_its_last_epoch_after_a_crash() {
     let mut log = home.open_new();
     try_append(&mut log, batch(3, 60, 500), 4, AppendOrigin::Client).expect("it is appended");
     log.roll(at(1_000)).expect("it rolls");
-    assert!(log.advance_log_start(Offset(3)));
+    assert!(log.advance_log_start(&DeletionRequest(Offset(3))));
     log.retention(at(1_000), Offset(3)).expect("it runs");
     // The first recovery may move the epoch's start offset, and the second one reads that from the checkpoint.
     for _ in 0..2 {

@@ -35,7 +35,7 @@ fn said(dir: &LogDir, topic: &str) -> [Offset; 4] {
     let or_none = |offset: Option<Offset>| offset.unwrap_or(Offset::ZERO);
     [
         hints.recovery_point,
-        hints.log_start,
+        hints.log_start.max(Offset::ZERO),
         or_none(dir.high_watermark(&name)),
         or_none(dir.cleaned_to(&name)),
     ]

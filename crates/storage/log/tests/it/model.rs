@@ -3,7 +3,9 @@
 
 use milena_base::{Epoch, ErrorCode, Offset, Prng, Timestamp};
 use milena_disk::SimDisk;
-use milena_log::{AppendError, AppendOrigin, Log, LogOptions, OpenHints, remove_files};
+use milena_log::{
+    AppendError, AppendOrigin, DeletionRequest, Log, LogOptions, OpenHints, remove_files,
+};
 use milena_records::{BatchBuilder, Compression, ValidBatch};
 use milena_testkit::for_each_seed;
 
@@ -330,7 +332,8 @@ impl Pair {
     fn advance_start(&mut self) {
         let (start, end) = (self.model.start, self.model.end());
         let target = start + self.prng.below((end - start) as u64 + 1) as i64;
-        self.log().advance_log_start(Offset(target));
+        self.log()
+            .advance_log_start(&DeletionRequest(Offset(target)));
         self.model.start = target;
     }
 

@@ -6,13 +6,21 @@ use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::SimDisk;
 use milena_log::checkpoint::parse_epochs;
 use milena_log::{
-    AppendOrigin, EpochEntry, Log, LogOptions, ReadError, RemoteState, Tiering, parse_offset_index,
-    parse_snapshot, parse_time_index, parse_txn_index,
+    AppendOrigin, DeletionRequest, EpochEntry, Log, LogOptions, ReadError, RemoteState, Tiering,
+    parse_offset_index, parse_snapshot, parse_time_index, parse_txn_index,
 };
 
 use crate::harness::{Home, append, at, batch, marker, producer_batch, small, try_append};
 
 const LATER: i64 = 1 << 42;
+
+struct Uploaded(i64);
+
+impl milena_log::UploadProof for Uploaded {
+    fn highest_remote(&self) -> Offset {
+        Offset(self.0)
+    }
+}
 
 fn tiered() -> LogOptions {
     LogOptions {
@@ -38,7 +46,8 @@ fn filled(home: &Home) -> Log {
 }
 
 fn expire(log: &mut Log, highest_remote: Option<i64>) {
-    log.set_highest_remote(highest_remote.map(Offset));
+    let proof = highest_remote.map(Uploaded);
+    log.set_uploaded(proof.as_ref().map(|proof| proof as _));
     drop(log.retention(at(LATER), log.log_end()).unwrap());
 }
 
@@ -71,9 +80,9 @@ fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
     ));
     assert!(reader.is_remote(Offset(19)) && !reader.is_remote(Offset(20)));
     assert_eq!(reader.epoch_for(Offset(5)), Some(Epoch(0)));
-    log.advance_log_start(Offset(15));
+    log.advance_log_start(&DeletionRequest(Offset(15)));
     assert_eq!(offsets(&log), [15, 20, 30]);
-    log.advance_log_start(Offset(25));
+    log.advance_log_start(&DeletionRequest(Offset(25)));
     assert_eq!(offsets(&log), [25, 25, 30]);
 }
 
@@ -86,16 +95,31 @@ fn an_expired_active_segment_is_rolled_but_stays() {
         (offsets(&log), log.reader().segment_count()),
         ([0, 0, 3], 2)
     );
-    append(&mut log, batch(1, 10, 500));
-    assert!(!log.roll_if_older(Timestamp(-5), at(0).mono).unwrap());
-    assert!(log.roll_if_older(Timestamp(501), at(0).mono).unwrap());
-    assert!(!log.roll_if_older(Timestamp(501), at(0).mono).unwrap());
+}
+
+#[test]
+fn the_age_of_the_active_segment_counts_from_arrival() {
+    let disk = SimDisk::new(1);
+    let mut options = tiered();
+    options.tiering.as_mut().unwrap().local_retention_ms = Some(100);
+    let mut log = Home::simulated(&disk, options).open_new();
+    disk.set_now(Timestamp(LATER));
+    let old = batch(1, 10, 500);
+    drop(
+        log.append_as_leader(old, Epoch(0), AppendOrigin::Client, at(LATER))
+            .unwrap(),
+    );
+    drop(log.retention(at(LATER + 100), log.log_end()).unwrap());
+    assert!(!log.roll_if_older(100, at(LATER + 100)).unwrap());
+    assert_eq!(log.reader().segment_count(), 1);
+    assert!(log.roll_if_older(100, at(LATER + 101)).unwrap());
+    assert!(!log.roll_if_older(100, at(LATER + 500)).unwrap());
 }
 
 #[test]
 fn a_full_disk_drops_only_local_copies() {
     let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
-    log.set_highest_remote(Some(Offset(9)));
+    log.set_uploaded(Some(&Uploaded(9)));
     let mut drop_oldest = || log.drop_oldest_segment(at(1_000), Offset(30)).unwrap();
     assert!(drop_oldest().unwrap().is_uploaded);
     assert_eq!(drop_oldest(), None);
@@ -110,7 +134,7 @@ fn the_state_of_the_remote_part_survives_a_power_cut() {
         home.disk.sync_dir(Path::new("/")).unwrap();
         let mut log = filled(&home);
         log.flush(at(0).mono).unwrap();
-        log.advance_log_start(Offset(4));
+        log.advance_log_start(&DeletionRequest(Offset(4)));
         expire(&mut log, Some(19));
         drop(log);
         disk.power_cut();
@@ -182,7 +206,7 @@ fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
 fn a_truncation_lowers_the_highest_remote_offset_or_empties_the_log() {
     let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
     expire(&mut log, Some(9));
-    log.set_highest_remote(Some(Offset(29)));
+    log.set_uploaded(Some(&Uploaded(29)));
     log.truncate_to(Offset(15), at(0)).unwrap();
     assert_eq!(
         (offsets(&log), log.reader().highest_remote()),

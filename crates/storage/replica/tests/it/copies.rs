@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_base::{Epoch, Now, Offset, TopicPartition};
 use milena_disk::SimDisk;
-use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
+use milena_log::{AppendOrigin, DeletionRequest, Log, LogOptions, OpenHints};
 use milena_replica::copy_some;
 
 use crate::machine::records;
@@ -26,7 +26,7 @@ fn a_log_whose_start_offset_is_within_a_batch_is_copied() {
         log.append_as_leader(batch, Epoch(0), AppendOrigin::Client, now)
             .unwrap();
     }
-    log.advance_log_start(Offset(6));
+    log.advance_log_start(&DeletionRequest(Offset(6)));
     while copy_some(&log.reader(), &mut copy, 1, now).unwrap() > 0 {}
     assert_eq!((copy.log_start(), copy.log_end()), (Offset(6), Offset(12)));
 }

@@ -13,6 +13,14 @@ use milena_replica::{
 
 use crate::machine::{partition_on, records};
 
+struct Uploaded(i64);
+
+impl milena_log::UploadProof for Uploaded {
+    fn highest_remote(&self) -> Offset {
+        Offset(self.0)
+    }
+}
+
 fn now() -> Now {
     Now::from_millis(0, 2_000_000)
 }
@@ -47,9 +55,9 @@ fn leader(disk: &SimDisk) -> Partition {
         partition.with_log(|log| drop(log.roll(now()).unwrap()));
     }
     partition.with_log(|log| {
-        log.set_highest_remote(Some(Offset(3)));
+        log.set_uploaded(Some(&Uploaded(3)));
         drop(log.retention(now(), Offset(12)).unwrap());
-        log.set_highest_remote(Some(Offset(7)));
+        log.set_uploaded(Some(&Uploaded(7)));
     });
     partition
 }
@@ -105,7 +113,7 @@ fn lookups_cover_both_tiers() {
     assert_eq!(look_up(Lookup::Timestamp(Timestamp(5)), Some(9)), Some(1));
     assert_eq!(look_up(Lookup::MaxTimestamp, Some(5_000_000)), Some(1));
     assert!(look_up(Lookup::MaxTimestamp, Some(5)) >= Some(4));
-    partition.with_log(|log| log.set_highest_remote(None));
+    partition.with_log(|log| log.set_uploaded(None));
     assert_eq!(look_up(Lookup::EarliestPendingUpload, None), None);
 }
 

@@ -10,7 +10,7 @@ mod expire;
 mod tests;
 
 use milena_base::{Epoch, Offset, Plant, planted};
-use milena_log::LeaderEpochs;
+use milena_log::{LeaderEpochs, UploadProof};
 
 use crate::{RemoteLog, SegmentState};
 pub use copy::{Backlog, CopyLag, backlog, next_upload, segment_epochs};
@@ -28,6 +28,21 @@ pub struct LocalLog {
     /// The epoch of the current leader.
     pub leader_epoch: Epoch,
     pub epochs: LeaderEpochs,
+}
+
+/// Finished segments hold every local record up to an offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Uploaded(Offset);
+
+impl UploadProof for Uploaded {
+    fn highest_remote(&self) -> Offset {
+        self.0
+    }
+}
+
+/// The proof with which a replica deletes the local copies of its segments.
+pub fn uploaded(remote: &RemoteLog, local: &LocalLog) -> Option<Uploaded> {
+    highest_remote(remote, local).map(Uploaded)
 }
 
 /// The offset up to which the local log is in remote storage, inclusive.

@@ -2,10 +2,13 @@
 //!
 //! A read finds its position in `streams` or in the offset index, takes bytes from `cache`, and verifies them in `scan`.
 //! `download` fills the cache. `upload` writes and deletes objects, and `blob` stores Milena's own backups.
+//! Every write and deletion passes `gate`.
 
 mod blob;
 mod cache;
 mod download;
+mod gate;
+mod objects;
 mod read;
 mod scan;
 mod settings;
@@ -32,6 +35,8 @@ use crate::store::{ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
 use crate::{SegmentMetadata, StoreError};
 pub use blob::{BlobReader, BlobWriter};
 use cache::Cache;
+pub use gate::{Access, Gate, Identity, MARKER_ID};
+pub use objects::{DeletionProof, Objects};
 pub use settings::{CompressionMode, ReadLimits, StorageSettings};
 use streams::Streams;
 use waiting::Semaphore;
@@ -100,6 +105,7 @@ pub struct RemoteStorage(Arc<Shared>);
 
 struct Shared {
     store: WatchedStore,
+    gate: Gate,
     runtime: Arc<dyn Runtime>,
     settings: StorageSettings,
     cache: Mutex<Cache>,
@@ -119,6 +125,7 @@ impl RemoteStorage {
         RemoteStorage(Arc::new(Shared {
             upload_slots: Semaphore::new(upload::slots(&settings, &*store)),
             store: WatchedStore::new(store, runtime.clone(), masked),
+            gate: Gate::default(),
             runtime,
             cache: Mutex::new(Cache::new(settings.cache_bytes, settings.limits)),
             streams: Mutex::default(),
@@ -127,9 +134,8 @@ impl RemoteStorage {
         }))
     }
 
-    /// The bucket. Its keys are not relative to [`RemoteStorage::key_prefix`].
-    pub fn store(&self) -> &dyn Store {
-        &self.0.store
+    pub fn store(&self) -> Objects<'_> {
+        Objects(&self.0)
     }
 
     /// The start of all keys. It need not end with a slash.
@@ -280,9 +286,21 @@ impl RemoteStorage {
         Ok(segment)
     }
 
-    /// Starts a blob under `key`, which includes the prefix. It is compressed, and encrypted if segments are.
+    /// Starts a blob under a key that has never been used, and that includes the prefix. It is compressed, and
+    /// encrypted if segments are.
     pub async fn write_blob(&self, key: &str) -> Result<BlobWriter, RemoteError> {
+        self.0.permit_write().await?;
         BlobWriter::start(self.0.clone(), key).await
+    }
+
+    /// Like [`RemoteStorage::write_blob`], for a key that may exist.
+    pub async fn replace_blob(
+        &self,
+        key: &str,
+        proof: &dyn DeletionProof,
+    ) -> Result<BlobWriter, RemoteError> {
+        objects::check_proof(key, proof)?;
+        self.write_blob(key).await
     }
 
     /// Opens a blob that [`RemoteStorage::write_blob`] has written.
@@ -302,6 +320,10 @@ impl RemoteStorage {
                 Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
                 Err(error) => Err(error),
             };
+        }
+        self.0.gate.check_writable()?;
+        if self.0.gate.identity() != Identity::Unknown {
+            self.0.verify().await?;
         }
         store.put(&key, Bytes::from_static(b"probe")).await?;
         let read = store.get(&key, 1024).await;

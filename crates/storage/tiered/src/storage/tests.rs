@@ -129,6 +129,7 @@ impl Rig {
         let runtime = SimRuntime::new(1, Now::default());
         let store = SimStore::new(2, runtime.clone());
         let storage = RemoteStorage::new(Arc::new(store.clone()), runtime.clone(), settings);
+        storage.gate().open_for_command();
         Rig {
             runtime,
             store,
@@ -140,6 +141,7 @@ impl Rig {
     fn reopen(&mut self, settings: StorageSettings) {
         self.storage =
             RemoteStorage::new(Arc::new(self.store.clone()), self.runtime.clone(), settings);
+        self.storage.gate().open_for_command();
     }
 
     fn upload(&self, sample: &Sample) -> Result<Option<Bytes>, RemoteError> {

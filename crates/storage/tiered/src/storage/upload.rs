@@ -50,6 +50,7 @@ pub(super) async fn upload(
     // Without this, every retry would upload the whole segment before it fails.
     checked_custom_metadata(shared, segment, 0)?;
     let _slot = shared.upload_slots.acquire().await;
+    shared.permit_write().await?;
     let keys = ObjectKeys::new(&shared.settings.key_prefix, segment);
     let (key, encryption) = shared.new_data_key()?.unzip();
     let encoder = Encoder {
@@ -81,6 +82,8 @@ pub(super) async fn upload(
     let remote_bytes = manifest.log_bytes() + manifest.indexes_bytes() + json.len() as u64;
     let custom = checked_custom_metadata(shared, segment, remote_bytes)?;
     shared.store.put(&keys.manifest(), json.into()).await?;
+    // The store may have been exchanged during the upload.
+    shared.verify().await?;
     Ok(custom)
 }
 
@@ -218,6 +221,7 @@ pub(super) async fn delete(
     shared: &Arc<Shared>,
     segment: &SegmentMetadata,
 ) -> Result<(), RemoteError> {
+    shared.permit_deletion().await?;
     let prefix = &shared.settings.key_prefix;
     let configured = ObjectKeys::new(prefix, segment);
     let recorded = ObjectKeys::recorded(prefix, segment).ok();

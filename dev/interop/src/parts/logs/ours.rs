@@ -6,8 +6,8 @@ use std::sync::Arc;
 use milena_base::{Epoch, Now, Offset, Timestamp, TopicPartition};
 use milena_disk::{Disk, OsDisk};
 use milena_log::{
-    AppendError, AppendOrigin, CleanStep, CleanerOptions, Cleanup, Fault, Log, LogOptions,
-    OpenHints, ReadError, remove_files,
+    AppendError, AppendOrigin, CleanStep, CleanerOptions, Cleanup, DeletionRequest, Fault, Log,
+    LogOptions, OpenHints, ReadError, remove_files,
 };
 use milena_records::ValidBatch;
 
@@ -94,7 +94,7 @@ impl Ours {
             }
             "start" => {
                 let offset = Offset(number(rest)?);
-                self.log()?.advance_log_start(offset);
+                self.log()?.advance_log_start(&DeletionRequest(offset));
                 "ok".into()
             }
             "lead" => {

@@ -2,7 +2,7 @@
 
 use milena_base::{Epoch, Now, Offset, Prng};
 use milena_disk::{Disk, SimDisk};
-use milena_log::AppendOrigin;
+use milena_log::{AppendOrigin, DeletionRequest};
 
 use super::node::{Done, Node, build, marker};
 use super::root;
@@ -143,7 +143,7 @@ impl Script {
         // Deleted records are below the high watermark. With a single node, that means that they are flushed.
         node.flush(&mut self.truth)?;
         self.truth.start = self.truth.start.max(offset);
-        node.log.advance_log_start(offset);
+        node.log.advance_log_start(&DeletionRequest(offset));
         node.checkpoint_start(&mut self.truth)
     }
 

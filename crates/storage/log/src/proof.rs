@@ -1,0 +1,36 @@
+//! The evidence that a log requires before it gives up records. ARCHITECTURE.md lists every implementation under "What
+//! deletes data". Implement these traits only for a value that a positive record creates, never for an absence.
+
+use milena_base::Offset;
+
+/// Evidence that the records below an offset may be deleted.
+pub trait LogStartProof {
+    fn log_start(&self) -> Offset;
+}
+
+/// Evidence that the local records up to an offset can be read from remote storage.
+pub trait UploadProof {
+    /// The last of those offsets.
+    fn highest_remote(&self) -> Offset;
+}
+
+/// A request to delete the records below this offset: DeleteRecords, or a state machine that has a snapshot of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeletionRequest(pub Offset);
+
+impl LogStartProof for DeletionRequest {
+    fn log_start(&self) -> Offset {
+        self.0
+    }
+}
+
+/// The log start offset of the log that this one is a copy of: the leader's, or that of a backup. That log required
+/// its own proof.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceLogStart(pub Offset);
+
+impl LogStartProof for SourceLogStart {
+    fn log_start(&self) -> Offset {
+        self.0
+    }
+}
