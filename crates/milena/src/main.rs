@@ -66,6 +66,7 @@ fn main() -> ExitCode {
         "container" => milena_container::start(BINARY, args),
         "balance" => own(milena_tools::balance::balance, &args),
         "decommission" => own(milena_tools::balance::decommission, &args),
+        "adopt-store" => own(milena_tools::adopt_store::main, &args),
         "certs" => own(milena_tools::certs::main, &args),
         "doctor" => own(milena_tools::doctor::main, &args),
         "restore" => own(milena_tools::restore::main, &args),
@@ -139,6 +140,7 @@ fn help() -> String {
          milena certs                                 which certificates nodes use, and when they expire\n  \
          milena recover-quorum -c server.properties   make a stopped node the only voter of a lost quorum\n  \
          milena restore -c server.properties          prepare a new cluster from the backup in a bucket\n  \
+         milena adopt-store -c server.properties      use another remote store, or give up lost segments\n  \
          milena install-tools DIR                     the tools under Kafka's names\n  \
          milena container                             the entry point of an image\n\nCtrl-C or SIGTERM stops a server.\n\nTools, each with its own --help:\n",
         version(),

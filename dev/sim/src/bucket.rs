@@ -61,6 +61,7 @@ impl Bucket {
             storage: Arc::new(storage),
             store,
             runtime,
+            is_unmounted: self.faults_of(node).is_unmounted,
             results: Arc::default(),
             next: Time::MAX,
         }
@@ -77,6 +78,7 @@ impl Bucket {
             None => {}
             Some(StoreFault::Down) => faults.is_down = true,
             Some(StoreFault::Refusing) => faults.is_refusing = true,
+            Some(StoreFault::Unmounted) => faults.is_unmounted = true,
             Some(StoreFault::Slow) => faults.latency = Duration::from_millis(700),
             Some(StoreFault::Overloaded) => faults.overloaded_percent = 30,
             Some(StoreFault::LosesResponses) => faults.lost_response_percent = 25,
@@ -142,6 +144,7 @@ pub struct BucketClient {
     pub storage: Arc<RemoteStorage>,
     store: SimStore,
     runtime: Arc<SimRuntime>,
+    is_unmounted: bool,
     /// The results of the tasks that have completed.
     results: Arc<Mutex<Vec<Post>>>,
     /// The time of the scheduled event, or `Time::MAX` if there is none.
@@ -216,6 +219,11 @@ impl World {
 
     /// Starts a fault of the store, for one node or for all.
     pub fn break_store(&mut self, node: Option<usize>, fault: StoreFault, time: Time) {
+        // Before the cluster has adopted a store, nothing distinguishes the right one.
+        if fault == StoreFault::Unmounted && self.partition_checks.tiers.finished_keys().is_empty()
+        {
+            return;
+        }
         for node in node.map_or(0..self.nodes.len(), |node| node..node + 1) {
             self.set_store_fault(node, Some(fault));
             self.at(self.now + time, Event::StoreRecovers(node));
@@ -230,8 +238,11 @@ impl World {
             Some(fault) => bucket.faults.insert(node, fault),
             None => bucket.faults.remove(&node),
         };
-        let faults = bucket.faults_of(node);
+        let mut faults = bucket.faults_of(node);
         if let Some(client) = self.bucket_client(node) {
+            // A directory that is in use is not unmounted.
+            client.is_unmounted &= faults.is_unmounted;
+            faults.is_unmounted = client.is_unmounted;
             client.store.set_faults(faults);
         }
     }

@@ -10,13 +10,14 @@ use crate::{Transcript, run};
 pub const SEEDS_MAX: u64 = 1000;
 
 /// The bugs that only plans with tiered storage can detect.
-pub const TIERED: [Plant; 6] = [
+pub const TIERED: [Plant; 7] = [
     Plant::DeleteBeforeRecorded,
     Plant::ForeignLineage,
     Plant::UploadUnstable,
     Plant::SweepUnknownTopic,
     Plant::UncheckedRemoteRead,
     Plant::RemoteStartWithoutState,
+    Plant::UnverifiedStore,
 ];
 
 /// The result of a search.

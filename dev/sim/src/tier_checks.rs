@@ -11,6 +11,7 @@ use milena_records::{Limits, batches};
 use milena_tiered::SegmentMetadata;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 use milena_tiered::catalog::{MetadataRecord, SegmentUpdate, TOPIC};
+use milena_tiered::storage::MARKER_DIRECTORY;
 
 use crate::bucket::Bucket;
 use crate::node::{Node, Rot};
@@ -269,7 +270,9 @@ impl World {
         let recorded: BTreeSet<String> = segments.flat_map(Segment::keys).collect();
         let finished = self.partition_checks.tiers.finished_keys();
         let parts = store.incomplete_uploads();
-        let stored = store.objects().into_keys().chain(parts.iter().cloned());
+        let objects = store.objects().into_keys();
+        let objects = objects.filter(|key| !key.starts_with(MARKER_DIRECTORY));
+        let stored = objects.chain(parts.iter().cloned());
         let mut orphans = stored
             .filter(|key| !recorded.contains(key) || parts.contains(key) && finished.contains(key));
         orphans.next().map(|key| format!("{key} is an orphan"))

@@ -112,7 +112,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 type Results = BTreeMap<TopicPartition, Result<i64, Error>>;
 
 /// Sends the requests to the leaders. If a request fails, all its partitions get the error.
-async fn delete(client: &mut Client, offsets: &BTreeMap<TopicPartition, i64>) -> Results {
+pub(crate) async fn delete(
+    client: &mut Client,
+    offsets: &BTreeMap<TopicPartition, i64>,
+) -> Results {
     let mut results = Results::new();
     let done = match add_missing(client, offsets, &mut results).await {
         Ok(()) => {

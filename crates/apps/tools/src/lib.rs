@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod acls;
+pub mod adopt_store;
 mod api_versions;
 mod back_to_zookeeper;
 pub mod balance;

@@ -52,7 +52,11 @@ impl Controller {
         });
         let (responses, mut records) = self.alter_each(
             asked.collect(),
-            |kind, current, ops| Ok(alter::incremental(kind, current, &ops?)?),
+            |kind, current, ops| {
+                let ops = ops?;
+                check_marker(current, &ops)?;
+                Ok(alter::incremental(kind, current, &ops)?)
+            },
             ctx,
         );
         if request.validate_only {
@@ -322,6 +326,25 @@ impl Controller {
             is_sensitive: entry.sensitive,
         };
         entries.into_iter().map(config).collect()
+    }
+}
+
+/// The first broker that adopts a remote store wins. One with older metadata must not replace the id with that of
+/// another store.
+fn check_marker(
+    current: &alter::ConfigValues,
+    ops: &[(String, AlterOp, Option<String>)],
+) -> Result<(), Refusal> {
+    const KEY: &str = "remote.storage.marker.id";
+    let mut set = ops
+        .iter()
+        .filter(|(name, op, _)| name == KEY && *op != AlterOp::Delete);
+    match current.get(KEY) {
+        Some(id) if set.any(|(_, _, value)| value.as_ref() != Some(id)) => Err(Refusal::new(
+            ErrorCode::InvalidConfig,
+            format!("{KEY} is already set. Use milena adopt-store to change the store."),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -81,6 +81,13 @@ impl Controller {
                 asked.name, asked.count
             )));
         }
+        if asked.name == "__remote_log_metadata" {
+            return Err(invalid(format!(
+                "The number of partitions of {} cannot be changed, because it determines where the records of a \
+                 remote segment are found.",
+                asked.name
+            )));
+        }
         let key = TopicIdPartition::new(topic.id, 0);
         let factor = self.state.partition(key).map_or(1, |p| p.replicas.len());
         let added = (asked.count - present) as usize;

@@ -1,18 +1,18 @@
 //! Tests uploads to remote storage and deletions from it, with a directory as the store.
 
+mod safety;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use milena_protocol::create_partitions_request::CreatePartitionsTopic;
 use milena_protocol::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use milena_protocol::{
-    CreatePartitionsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest,
-    DescribeLogDirsResponse,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
 };
 use milena_records::{Codec, Limits, batches};
 use tempfile::TempDir;
@@ -243,7 +243,8 @@ fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
     }
     let node = home.start();
     home.wait_for_log("no longer has the last record");
-    wait_for_offset(&home, &node.address, EARLIEST, 5);
+    home.wait_for_log("no recorded segment holds offset 0");
+    assert_eq!(offset(&node.address, EARLIEST), 0);
 }
 
 #[test]
@@ -564,25 +565,6 @@ fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
         wait_for_offset(&home, &node.address, 0, 0);
         assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6 + round)));
     }
-}
-
-#[test]
-fn no_segment_counts_as_uploaded_while_the_metadata_topic_is_unusable() {
-    let (_bucket, home, node) = uploaded(|home| home);
-    assert_eq!(offset(&node.address, LATEST_TIERED), 4);
-    let request = CreatePartitionsRequest {
-        topics: vec![CreatePartitionsTopic {
-            name: METADATA.into(),
-            count: 4,
-            assignments: None,
-        }],
-        timeout_ms: 10_000,
-        validate_only: false,
-    };
-    let response = Wire::connect(&node.address).call(&request, 3);
-    assert_eq!(response.results[0].error_code, 0);
-    wait_for_offset(&home, &node.address, LATEST_TIERED, -1);
-    assert_eq!(offset(&node.address, EARLIEST), 0);
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! A store in a directory, usually of a shared file system. An object is written under a temporary name, flushed, and
 //! then renamed, so it is either complete or absent after a crash.
 
+use std::fs::{OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_disk::{Disk, File, OpenMode, OsDisk};
-use milena_tiered::store::{ObjectInfo, Store, StoreError, StoreResult, Upload};
+use milena_tiered::store::{BACKUP_DIRECTORY, ObjectInfo, Store, StoreError, StoreResult, Upload};
 
 use crate::runtime::random;
 
@@ -89,6 +91,40 @@ impl Root {
         let kept = directories.find(|it| *it == self.path || std::fs::remove_dir(it).is_err());
         self.found(OsDisk.sync_dir(kept.unwrap_or(&self.path)))
             .map(drop)
+    }
+
+    /// Gives a file the protection of the metadata log: only the owner and the group of the store's root may open it.
+    fn protect(&self, file: &std::fs::File) -> io::Result<()> {
+        let root = std::fs::metadata(&self.path)?;
+        if fchown(file, Some(root.uid()), Some(root.gid())).is_err() {
+            // Only root can change a file's owner, but this user may be a member of the group.
+            let _ = fchown(file, None, Some(root.gid()));
+        }
+        file.set_permissions(Permissions::from_mode(0o660))
+    }
+
+    fn protect_existing(&self, key: &str) -> io::Result<()> {
+        let path = self.path.join(key);
+        let metadata = self.found(std::fs::symlink_metadata(&path))?;
+        if !metadata.is_some_and(|it| it.is_file() && it.mode() & 0o007 != 0) {
+            return Ok(());
+        }
+        let file = self.found(std::fs::File::open(path))?;
+        file.map_or(Ok(()), |file| self.protect(&file))
+    }
+
+    fn create_staged(&self, path: &Path, is_secret: bool) -> io::Result<Arc<dyn File>> {
+        if !is_secret {
+            return OsDisk.open(path, OpenMode::CreateNew);
+        }
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)?;
+        // Some shared file systems have no modes. The mount's options decide there.
+        let _ = self.protect(&file);
+        OsDisk.open(path, OpenMode::Create)
     }
 
     /// The names in a directory, each with its size if it is a file.
@@ -195,6 +231,7 @@ impl Store for FileStore {
         Box::pin(async move {
             let (store, path) = (self.clone(), self.path(key)?);
             let name = format!("{}{:016x}", staged_prefix(key), random());
+            let is_secret = key.contains(BACKUP_DIRECTORY);
             self.run(move |root| {
                 let (has_existed, staging) = (root.check()?, root.path.join(STAGING));
                 std::fs::create_dir_all(&staging)?;
@@ -204,11 +241,28 @@ impl Store for FileStore {
                 let staged = staging.join(name);
                 Ok(Box::new(FileUpload {
                     store,
-                    file: OsDisk.open(&staged, OpenMode::CreateNew)?,
+                    file: root.create_staged(&staged, is_secret)?,
                     staged,
                     path,
                     written: 0,
                 }) as Box<dyn Upload>)
+            })
+            .await
+        })
+    }
+
+    fn protect<'a>(&'a self, directory: &'a str) -> StoreResult<'a, ()> {
+        Box::pin(async move {
+            let mut keys = Vec::new();
+            self.list(directory, &mut |object| keys.push(object.key))
+                .await?;
+            self.run(move |root| {
+                // An interrupted backup leaves its file among the incomplete objects.
+                let staged = root.entries(STAGING)?.into_iter();
+                keys.extend(staged.map(|(name, _)| format!("{STAGING}/{name}")));
+                // A file of another broker's user must not leave the remaining ones readable.
+                let results = keys.iter().map(|key| root.protect_existing(key));
+                results.collect::<Vec<_>>().into_iter().collect()
             })
             .await
         })

@@ -14,6 +14,8 @@ use crate::node::{METADATA, TIERING};
 const PERIOD: u64 = 40;
 /// The first seed of the first scene. The other scenes follow it.
 const FIRST_SEED: u64 = 31;
+/// In this many scenes, a leader also starts without its store.
+const UNMOUNTED_SCENES: u64 = 2;
 /// The requests of one upload: three for the records, one for the indexes, and one for the manifest.
 pub const UPLOAD_REQUESTS: u64 = 5;
 /// The requests that delete a finished segment.
@@ -50,6 +52,8 @@ pub enum StoreFault {
     LosesResponses,
     /// Some downloads have a flipped bit or end early.
     Corrupts,
+    /// A process that starts meanwhile reaches an empty directory instead of the store.
+    Unmounted,
 }
 
 type Scene = fn(&mut Shape, &mut Prng) -> Vec<Fault>;
@@ -95,6 +99,9 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     if prng.chance(1, 2) && !scales {
         faults.extend(some_faults(4, &shape, &mut prng));
     }
+    if seed % PERIOD - FIRST_SEED < UNMOUNTED_SCENES {
+        faults.extend(unmounted_store(&mut prng));
+    }
     faults.sort_by_key(|fault| fault.at);
     Some(Plan {
         seed,
@@ -121,6 +128,23 @@ fn store_fault(prng: &mut Prng) -> Kind {
         is_everywhere: prng.chance(1, 2),
         time: SECOND + lasting(prng),
     }
+}
+
+/// A leader restarts before its directory is mounted.
+fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
+    let (at, leader) = (3 * SECOND + prng.below(6 * SECOND), Pick::LeaderOf("t0"));
+    let unmounted = Kind::Store {
+        fault: StoreFault::Unmounted,
+        is_everywhere: true,
+        time: 6 * SECOND,
+    };
+    let restart = |at| timed(at, leader, Kind::Restart { down: 100 * MILLI });
+    // The second restart hits the next leader, and hands some partitions back to the first.
+    [
+        timed(at, leader, unmounted),
+        restart(at),
+        restart(at + 2 * SECOND),
+    ]
 }
 
 /// A crash, a change of leader or an outage that hits the node that has just taken a step.

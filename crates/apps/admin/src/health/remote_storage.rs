@@ -48,9 +48,25 @@ fn failures(snapshot: &Snapshot, report: &mut Report) {
             longest.duration_ms / 1000,
             longest.last_error.trim_end_matches('.')
         ),
-        "Check the bucket, the credentials and the network, and that __remote_log_metadata is available. Brokers retry \
-         automatically. Until they succeed, tiered topics can fill the local disks and backups are not current.",
+        remedy(&longest.last_error),
     );
+}
+
+/// A broker reports its failure as text, which is all that tells the causes apart.
+fn remedy(error: &str) -> &'static str {
+    if error.contains("cannot read the local segment") {
+        "The store is not at fault: check that broker's disk. Move the partition's leadership to another replica, which \
+         uploads its own copy. Without one, delete the damaged records with kafka-delete-records."
+    } else if error.contains("cannot find remote records") {
+        "Put the objects back, for example from older versions in the bucket. If they are lost, `milena adopt-store \
+         --accept-lost-segments` removes them from their logs. Until then, consumers cannot read past these offsets."
+    } else if error.contains("not the cluster's store") {
+        "Nothing is uploaded, backed up or deleted until the broker finds its store, so tiered topics can fill the local \
+         disks. See docs/tiered-storage.md."
+    } else {
+        "Check the bucket, the credentials and the network, and that __remote_log_metadata is available. Brokers retry \
+         automatically. Until they succeed, tiered topics can fill the local disks and backups are not current."
+    }
 }
 
 fn uploads(snapshot: &Snapshot, report: &mut Report) {

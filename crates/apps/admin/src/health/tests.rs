@@ -270,6 +270,17 @@ fn long_lists_are_abbreviated() {
 }
 
 #[test]
+fn the_bucket_is_not_blamed_for_a_corrupt_local_batch() {
+    let mut snapshot = cluster(1);
+    broker(&mut snapshot, 1).remote_failure = Some(RemoteFailure {
+        duration_ms: 0,
+        last_error: "t-0: cannot read the local segment: the batch at position 0 is corrupt".into(),
+    });
+    let report = format!("{:?}", checked(&snapshot).findings);
+    assert!(report.contains("broker's disk") && !report.contains("Check the bucket"));
+}
+
+#[test]
 fn a_failing_store_and_disabled_deletion_are_reported() {
     let mut snapshot = cluster(3);
     for id in [1, 3] {

@@ -33,6 +33,11 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
     fn resource(asked: &Self::Asked) -> (i8, &Str);
     fn answer(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::Answered;
 
+    /// Whether a broker makes this change by itself, so that its CLUSTER_ACTION permission is enough.
+    fn is_made_by_brokers(_: &Self::Asked) -> bool {
+        false
+    }
+
     /// Handles a resource locally. Returns `None` if the controller must handle it.
     fn decide(&self, asked: &Self::Asked, view: &View, from: ListenerKind) -> Option<Decided>;
 }
@@ -90,6 +95,14 @@ pub(super) fn alter<Q: Alteration>(
         }
         ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Controller) => {
             caller.need(Operation::ClusterAction, Resource::Cluster)
+        }
+        (_, ListenerKind::Controller)
+            if Q::is_made_by_brokers(asked)
+                && caller
+                    .need(Operation::ClusterAction, Resource::Cluster)
+                    .is_ok() =>
+        {
+            Ok(())
         }
         ((kind, name), _) => right(caller, Operation::AlterConfigs, kind, name),
     };

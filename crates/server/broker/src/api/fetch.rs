@@ -364,7 +364,6 @@ impl Fetch {
     /// Updates the metrics for outgoing bytes.
     fn count(&self, attempt: &Attempt) {
         for (hosted, key, bytes) in &attempt.remote {
-            hosted.traffic.bytes_out.add(*bytes as u64);
             self.remote.sent(hosted, *key, *bytes, self.caller.now);
         }
         for (slice, hosted) in attempt.slices.iter().zip(&attempt.read) {
@@ -628,9 +627,10 @@ impl Attempt {
             RemoteRead::Records(batches) => {
                 // More records follow, but no append would wake a fetch that waits for `min_bytes`.
                 self.must_answer = true;
-                self.bytes += batches.bytes.len();
-                self.remote.push((hosted, batches.key, batches.bytes.len()));
-                data.records = Some(Records::Bytes(batches.bytes));
+                self.remote
+                    .push((hosted.clone(), batches.key, batches.bytes.len()));
+                // The response shares the cache's bytes instead of copying them.
+                self.attach(&mut data, batches.slice(), hosted);
             }
             RemoteRead::Pending => {
                 self.waits_for_remote = true;
@@ -671,15 +671,19 @@ impl Attempt {
             };
         }
         if let Some(slice) = answer.slice {
-            self.bytes += slice.length as usize;
-            data.records = Some(Records::External {
-                id: self.slices.len() as u64,
-                length: slice.length,
-            });
-            self.slices.push(slice);
-            self.read.push(hosted);
+            self.attach(&mut data, slice, hosted);
         }
         data
+    }
+
+    fn attach(&mut self, data: &mut PartitionData, slice: FileSlice, hosted: Arc<Hosted>) {
+        self.bytes += slice.length as usize;
+        data.records = Some(Records::External {
+            id: self.slices.len() as u64,
+            length: slice.length,
+        });
+        self.slices.push(slice);
+        self.read.push(hosted);
     }
 }
 

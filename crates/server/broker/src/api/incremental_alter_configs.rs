@@ -4,6 +4,7 @@ use milena_metadata::ConfigResource;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
 use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+use milena_tiered::storage::MARKER_ID;
 
 use super::altering::{
     Alteration, Decided, alter, alter_loggers, check_altered, check_altered_entries, common_parts,
@@ -29,6 +30,11 @@ pub(super) fn handle(
 
 impl Alteration for IncrementalAlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
+
+    fn is_made_by_brokers(resource: &AlterConfigsResource) -> bool {
+        let is_marker = matches!(&resource.configs[..], [only] if only.name == MARKER_ID);
+        is_marker && resource.resource_type == ConfigResource::BROKER
+    }
 
     fn decide(
         &self,

@@ -198,7 +198,10 @@ fn check_topic(
         return Ok(());
     }
     let (settings, _) = TopicSettings::resolve_lenient(view.layers().current(), own);
-    let kind = match (topics::is_internal(topic), settings.cleanup_policy.compact) {
+    let kind = match (
+        !topics::may_be_tiered(topic),
+        settings.cleanup_policy.compact,
+    ) {
         (true, _) => "internal",
         (_, true) => "compacted",
         _ => return Ok(()),

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use milena_base::{Instant, TopicIdPartition};
+use milena_tiered::SegmentMetadata;
 use milena_tiered::plan::Backlog;
 
 /// An outage without a further failure for this long has ended, because nothing is being retried.
@@ -39,6 +40,9 @@ pub(crate) enum Activity {
     Delete,
     ReadMetadata,
     WriteMetadata,
+    VerifyStore,
+    /// Finding the segments and objects of records that are only in remote storage.
+    FindSegments,
     Backup,
 }
 
@@ -52,6 +56,8 @@ pub(crate) struct Outage {
 pub(crate) struct Health {
     pub outages: BTreeMap<Activity, Outage>,
     pub last_error: Option<(Instant, String)>,
+    /// The last error of each activity that has an outage.
+    pub errors: BTreeMap<Activity, (Instant, String)>,
 }
 
 impl Health {
@@ -86,6 +92,8 @@ pub(crate) struct State {
     pub loading: usize,
     /// The share of upload and deletion slots that are free.
     pub idle_ratio: f64,
+    /// The last segment that a read did not find in the store.
+    pub suspect: Option<SegmentMetadata>,
     throttled: Throttled,
 }
 

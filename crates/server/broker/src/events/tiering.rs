@@ -1,8 +1,8 @@
 //! The events of the mailbox that uploads and deletes remote segments.
 
 use bytes::Bytes;
-use milena_base::TopicIdPartition;
-use milena_tiered::RemoteError;
+use milena_base::{TopicIdPartition, Uuid};
+use milena_tiered::{RemoteError, SegmentMetadata, StoreError};
 
 use super::peers::PeerAnswer;
 
@@ -27,5 +27,12 @@ pub enum TieringEvent {
         count: usize,
         error: Option<RemoteError>,
     },
+    /// The store was checked for the cluster's marker, and some segments for their objects.
+    Verified {
+        result: Result<(), StoreError>,
+        segments: Vec<(SegmentMetadata, bool)>,
+    },
+    /// The store qualifies for adoption, and has the marker with this id.
+    Marked(Result<Uuid, StoreError>),
     Stop,
 }

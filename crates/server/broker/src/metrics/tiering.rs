@@ -179,12 +179,14 @@ static LOADING: Family = Family::own(
     "Tiered partitions that wait for their remote segment metadata.",
 );
 
-const ACTIVITIES: [(Activity, &str); 5] = [
+const ACTIVITIES: [(Activity, &str); 7] = [
     (Activity::Backup, "backup"),
     (Activity::Upload, "upload"),
     (Activity::Delete, "delete"),
     (Activity::ReadMetadata, "read_metadata"),
     (Activity::WriteMetadata, "write_metadata"),
+    (Activity::VerifyStore, "verify_store"),
+    (Activity::FindSegments, "find_segments"),
 ];
 
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {

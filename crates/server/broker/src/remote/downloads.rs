@@ -9,6 +9,8 @@ use milena_base::{ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
 
 /// How long a failed read is not repeated.
 const BACKOFF: Duration = Duration::from_secs(1);
+/// While memory is short, a result that no request has claimed for this long is dropped.
+const UNCLAIMED_TIME: Duration = Duration::from_secs(5);
 /// The limits of the results that are kept. The newest one is kept whatever its size.
 const KEPT_BYTES_MAX: usize = 16 << 20;
 const KEPT_MAX: usize = 1024;
@@ -98,6 +100,14 @@ impl Downloads {
         }
         self.bytes += finished.bytes();
         self.finished.insert(key, finished);
+    }
+
+    pub fn drop_unclaimed(&mut self, now: Instant) {
+        let is_old =
+            |_: &ReadKey, finished: &mut Finished| now.since(finished.at) >= UNCLAIMED_TIME;
+        for (_, finished) in self.finished.extract_if(.., is_old) {
+            self.bytes -= finished.bytes();
+        }
     }
 
     pub fn remove(&mut self, key: ReadKey) {

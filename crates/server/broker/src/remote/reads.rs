@@ -14,7 +14,9 @@ use milena_metrics::Recent;
 use milena_quota::{Rate, Windows};
 use milena_records::batches;
 use milena_replica::{PartitionRead, ReadAnswer, ReadRefused};
-use milena_tiered::{RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata};
+use milena_tiered::{
+    RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata, StoreError,
+};
 use tracing::warn;
 
 use super::Remote;
@@ -216,6 +218,13 @@ impl RemoteReads {
         let next = log.is_remote(end).then(|| self.piece(id, &log, end).ok());
         let next = next.flatten().map(|piece| piece.segment);
         let storage = self.storage().map_err(failed)?;
+        if storage.is_short_of_memory() {
+            self.downloads().drop_unclaimed(now.mono);
+            // Each response still gets a small read of one partition.
+            if !read.wanted.at_least_one {
+                return Err(RemoteRead::Skipped);
+            }
+        }
         let cached = match storage.read_cached(&segment, next.as_ref(), range) {
             Some(RemoteRecords { batches, .. })
                 if !(is_read_committed && is_transactional(&batches)) =>
@@ -248,7 +257,13 @@ impl RemoteReads {
     ) -> Result<Download, Unreadable> {
         let records = match cached {
             Some(records) => records,
-            None => self.storage()?.read(&segment, next.as_ref(), range).await?,
+            None => {
+                let read = self.storage()?.read(&segment, next.as_ref(), range).await;
+                if let Err(RemoteError::Store(StoreError::NotFound(_))) = read {
+                    self.view.counts.tiering.lock().suspect = Some(segment);
+                }
+                read?
+            }
         };
         let mut aborted = Vec::new();
         if let Some(to) = records.next_offset

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_base::Instant;
+use milena_base::{Instant, TopicIdPartition};
 use tracing::{info, warn};
 
 use crate::counts::tiering::{Activity, Outage};
@@ -17,6 +17,8 @@ pub(super) struct Reporter {
     logged_at: BTreeMap<Activity, Instant>,
     /// The outages that were logged, whose end is therefore logged too.
     announced: BTreeSet<Activity>,
+    /// The partitions for which each activity fails. `None` stands for the whole store.
+    failing: BTreeSet<(Activity, Option<TopicIdPartition>)>,
 }
 
 /// Reports the results of backups like those of the other activities.
@@ -41,6 +43,52 @@ impl Reporter {
             view,
             logged_at: BTreeMap::new(),
             announced: BTreeSet::new(),
+            failing: BTreeSet::new(),
+        }
+    }
+
+    /// Reports the failure of one partition, or of the whole store. The success of another one does not end it.
+    pub fn failed_for(
+        &mut self,
+        activity: Activity,
+        partition: Option<TopicIdPartition>,
+        error: &str,
+        now: Instant,
+    ) {
+        self.failing.insert((activity, partition));
+        self.failed(activity, error, now);
+    }
+
+    /// Ends such a failure, and the outage if it was the last one.
+    pub fn succeeded_for(
+        &mut self,
+        activity: Activity,
+        partition: Option<TopicIdPartition>,
+        now: Instant,
+    ) {
+        self.failing.remove(&(activity, partition));
+        let mut failing = self.failing.range((activity, None)..);
+        if failing.next().is_none_or(|(other, _)| *other != activity) {
+            self.succeeded(activity, now);
+        }
+    }
+
+    /// Ends the failures of a partition that this broker no longer works on.
+    pub fn forget(&mut self, partition: TopicIdPartition, now: Instant) {
+        for activity in [Activity::Upload, Activity::Delete, Activity::FindSegments] {
+            self.forget_activity(activity, partition, now);
+        }
+    }
+
+    /// Ends the failure of an activity that the partition no longer needs.
+    pub fn forget_activity(
+        &mut self,
+        activity: Activity,
+        partition: TopicIdPartition,
+        now: Instant,
+    ) {
+        if self.failing.contains(&(activity, Some(partition))) {
+            self.succeeded_for(activity, Some(partition), now);
         }
     }
 
@@ -54,6 +102,10 @@ impl Reporter {
         };
         counts.health.outages.insert(activity, outage);
         counts.health.last_error = Some((now, message.clone()));
+        counts
+            .health
+            .errors
+            .insert(activity, (now, message.clone()));
         drop(counts);
         let logged_at = self.logged_at.get(&activity);
         if logged_at.is_none_or(|at| now.since(*at) >= LOG_INTERVAL) {
@@ -68,8 +120,15 @@ impl Reporter {
     }
 
     pub fn succeeded(&mut self, activity: Activity, now: Instant) {
-        let counts = &self.view.counts.tiering;
-        let outage = counts.lock().health.outages.remove(&activity);
+        let mut counts = self.view.counts.tiering.lock();
+        let health = &mut counts.health;
+        let outage = health.outages.remove(&activity);
+        if health.errors.remove(&activity).is_some()
+            && let Some(remaining) = health.errors.values().max()
+        {
+            health.last_error = Some(remaining.clone());
+        }
+        drop(counts);
         if let Some(outage) = outage
             && self.announced.remove(&activity)
         {
@@ -88,6 +147,8 @@ fn action(activity: Activity) -> &'static str {
         Activity::Upload => "upload segments",
         Activity::Backup => "write a backup",
         Activity::Delete => "delete remote segments",
+        Activity::VerifyStore => "verify its store",
+        Activity::FindSegments => "find remote records",
         Activity::ReadMetadata => "read __remote_log_metadata",
         Activity::WriteMetadata => "write to __remote_log_metadata",
     }

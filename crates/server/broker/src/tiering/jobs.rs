@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{Epoch, ErrorCode, Instant, Now, TopicIdPartition, Uuid, reached};
+use milena_base::{Epoch, ErrorCode, Instant, Now, Prng, TopicIdPartition, Uuid, reached};
 use milena_log::ClosedSegment;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 use milena_tiered::catalog::MetadataRecord;
@@ -13,7 +13,7 @@ use milena_tiered::{RemoteError, SegmentId, SegmentMetadata, SegmentState, plan}
 use tracing::debug;
 
 use super::Manager;
-use super::options::{Backoff, may_delete};
+use super::options::Backoff;
 use super::topic::explain;
 use super::tracking::Mode;
 use crate::counts::tiering::Activity;
@@ -29,40 +29,39 @@ const DISCARDS_MAX: usize = 10_000;
 /// A record that has not been read back after this long is written again.
 const REWRITE_AFTER: Duration = Duration::from_secs(10);
 
-/// Partitions that wait for a slot, in order of arrival.
+/// Partitions that wait for a slot, in order of arrival. Those whose last job failed wait separately, and take at most
+/// half of the slots, so that they do not delay the others.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
     queue: VecDeque<TopicIdPartition>,
+    retries: VecDeque<TopicIdPartition>,
     queued: BTreeSet<TopicIdPartition>,
-    /// Follows the failures of the store, so that an outage costs one attempt per backoff and not one per partition.
-    pub backoff: Backoff,
 }
 
 impl Pool {
-    pub fn enqueue(&mut self, id: TopicIdPartition) {
+    pub fn enqueue(&mut self, id: TopicIdPartition, backoff: Backoff) {
         if self.queued.insert(id) {
-            self.queue.push_back(id);
+            match backoff.failures {
+                0 => self.queue.push_back(id),
+                _ => self.retries.push_back(id),
+            }
         }
     }
 
-    fn dequeue(&mut self) -> Option<TopicIdPartition> {
-        self.queue
-            .pop_front()
-            .inspect(|id| _ = self.queued.remove(id))
+    pub fn is_empty(&self) -> bool {
+        self.queued.is_empty()
     }
 
-    fn has_slot(&self, running: usize, running_max: usize, now: Instant) -> bool {
-        let slots = if self.backoff.failures > 0 {
-            1
+    /// The next partition. `may_retry` is whether a slot for retries is free.
+    fn dequeue(&mut self, may_retry: bool, prng: &mut Prng) -> Option<TopicIdPartition> {
+        let retries =
+            may_retry && !self.retries.is_empty() && (self.queue.is_empty() || prng.chance(1, 2));
+        let queue = if retries {
+            &mut self.retries
         } else {
-            running_max
+            &mut self.queue
         };
-        running < slots && now >= self.backoff.until
-    }
-
-    /// Jobs that fail together count as one failure.
-    fn is_first_failure(&self, now: Instant) -> bool {
-        now >= self.backoff.until
+        queue.pop_front().inspect(|id| _ = self.queued.remove(id))
     }
 }
 
@@ -116,33 +115,51 @@ impl Job {
 
 impl Manager {
     pub(super) fn start_jobs(&mut self, now: Now, out: &mut Outbox) {
-        let running = |manager: &Manager, is_upload: bool| {
-            let jobs = manager.jobs.values();
-            jobs.filter(|job| job.is_upload() == is_upload).count()
-        };
-        while self
-            .uploads
-            .has_slot(running(self, true), self.options.uploads_max, now.mono)
-            && !self.uploads.queue.is_empty()
+        if !self.store.is_available() || !self.storage.gate().may_write() {
+            return;
+        }
+        while let Some(may_retry) = self.free_slot(true, self.options.uploads_max)
+            && !self.uploads.is_empty()
             && self.is_within_quota(now.mono)
-            && let Some(id) = self.uploads.dequeue()
+            && let Some(id) = self.uploads.dequeue(may_retry, &mut self.prng)
         {
             self.start_upload(id, now, out);
         }
         while self.storage.gate().may_delete()
-            && self
-                .deletions
-                .has_slot(running(self, false), self.options.deletions_max, now.mono)
+            && let Some(may_retry) = self.free_slot(false, self.options.deletions_max)
         {
-            let prefers_discard = self.deletions.queue.is_empty() || self.prng.chance(1, 2);
-            if prefers_discard && let Some(segment) = self.discards.pop_front() {
-                self.add_job(Kind::Discard, vec![segment], None, now);
-            } else if let Some(id) = self.deletions.dequeue() {
+            let may_discard = !self.discards.is_empty() && now.mono >= self.discard_backoff.until;
+            if !(may_discard && self.prng.chance(1, 2))
+                && let Some(id) = self.deletions.dequeue(may_retry, &mut self.prng)
+            {
                 self.start_deletion(id, now);
+            } else if may_discard && let Some(segment) = self.discards.pop_front() {
+                self.add_job(Kind::Discard, vec![segment], None, now);
             } else {
                 break;
             }
         }
+    }
+
+    /// `None` if all slots of uploads or deletions are taken, and otherwise whether a retry may take the next one.
+    fn free_slot(&self, is_upload: bool, slots: usize) -> Option<bool> {
+        let jobs = || {
+            self.jobs
+                .values()
+                .filter(|job| job.is_upload() == is_upload)
+        };
+        let is_retry = |job: &&Job| {
+            let tracked = self.tracked.get(&job.partition);
+            let backoff = tracked.map(|it| {
+                if is_upload {
+                    it.upload_backoff
+                } else {
+                    it.delete_backoff
+                }
+            });
+            backoff.is_some_and(|backoff| backoff.failures > 0)
+        };
+        (jobs().count() < slots).then(|| jobs().filter(is_retry).count() < slots.div_ceil(2))
     }
 
     fn is_within_quota(&mut self, now: Instant) -> bool {
@@ -271,8 +288,8 @@ impl Manager {
             Kind::Upload(epoch) => {
                 self.options.may_upload && mode == Some(Mode::Leader(epoch)) && leads(epoch)
             }
-            Kind::Expire(reason) => self.options.may_delete && mode == Some(reason),
-            Kind::Discard => self.options.may_delete,
+            Kind::Expire(reason) => self.storage.gate().may_delete() && mode == Some(reason),
+            Kind::Discard => self.storage.gate().may_delete(),
         }
     }
 
@@ -341,11 +358,13 @@ impl Manager {
             .segments
             .iter()
             .filter(|segment| !self.is_recorded(segment, state));
-        let records =
-            missing.map(|segment| MetadataRecord::transition(segment, state, me, now.wall));
-        match records.map(|record| record.encode()).collect() {
+        let records = missing.map(|segment| {
+            let value = MetadataRecord::transition(segment, state, me, now.wall).encode();
+            value.map(|value| (self.topic.index_of_segment(segment), value))
+        });
+        match records.collect() {
             Ok(values) => {
-                self.topic.write(job.partition, Some(number), values);
+                self.topic.write(Some(number), values);
                 self.set_write_time(number, Instant::NEVER);
             }
             Err(error) => {
@@ -421,11 +440,17 @@ impl Manager {
     }
 
     fn deletion_task(&self, job: u64, segments: Vec<SegmentMetadata>) -> Post {
-        let (storage, view) = (self.storage.clone(), self.broker.view.clone());
+        let (storage, remote) = (
+            self.storage.clone(),
+            self.remote_log(segments[0].id.partition),
+        );
         Post::Remote(RemoteTask(Box::pin(async move {
             let (mut count, mut error) = (0, None);
-            while error.is_none() && count < segments.len() && may_delete(view.layers().current()) {
-                error = storage.delete(&segments[count]).await.err();
+            while error.is_none() && count < segments.len() && storage.gate().may_delete() {
+                // Without a proof, another broker has already finished the deletion.
+                if let Some(proof) = remote.deletion_of(&segments[count]) {
+                    error = storage.delete(&proof).await.err();
+                }
                 count += usize::from(error.is_none());
             }
             TieringEvent::Deleted { job, count, error }.into()
@@ -447,7 +472,9 @@ impl Manager {
         let Some(mut job) = self.take_stored(number) else {
             return;
         };
-        let is_store_failure = matches!(result, Err(RemoteError::Store(_)));
+        if matches!(result, Err(RemoteError::Store(_))) {
+            self.store.suspect();
+        }
         job.segments[0].custom_metadata = result.clone().unwrap_or_default();
         let custom_bytes = job.segments[0]
             .custom_metadata
@@ -465,21 +492,17 @@ impl Manager {
                 "{custom_bytes} bytes of custom metadata exceed remote.log.metadata.custom.metadata.max.bytes"
             ),
             Ok(_) => {
-                self.uploads.backoff = Backoff::default();
-                self.health.succeeded(Activity::Upload, now.mono);
+                self.health
+                    .succeeded_for(Activity::Upload, Some(job.partition), now.mono);
                 job.phase = self.recording(CopyFinished, now);
                 self.jobs.insert(number, job);
                 return;
             }
         };
-        if (is_store_failure || is_too_large) && self.uploads.is_first_failure(now.mono) {
-            self.uploads
-                .backoff
-                .fail(self.options.retry, &mut self.prng, now.mono);
-        }
         let id = &job.segments[0].id;
         let error = format!("{}-{}: {error}", id.topic, id.partition.partition);
-        self.health.failed(Activity::Upload, &error, now.mono);
+        self.health
+            .failed_for(Activity::Upload, Some(job.partition), &error, now.mono);
         let counts = &self.broker.view.counts.tiering;
         counts
             .lock()
@@ -498,7 +521,7 @@ impl Manager {
                 .lock()
                 .count(&segment.id.topic, |traffic| traffic.copy_bytes += bytes);
             tracked.upload_backoff = Backoff::default();
-            self.uploads.enqueue(job.partition);
+            self.uploads.enqueue(job.partition, tracked.upload_backoff);
         }
     }
 
@@ -518,23 +541,25 @@ impl Manager {
             traffic.delete_errors += errors;
         });
         if let Some(error) = error {
-            if self.deletions.is_first_failure(now.mono) {
-                self.deletions
-                    .backoff
-                    .fail(self.options.retry, &mut self.prng, now.mono);
-            }
+            self.store.suspect();
             let error = format!("{topic}-{}: {error}", job.partition.partition);
-            self.health.failed(Activity::Delete, &error, now.mono);
+            self.health
+                .failed_for(Activity::Delete, Some(job.partition), &error, now.mono);
         } else if count > 0 {
-            self.deletions.backoff = Backoff::default();
-            self.health.succeeded(Activity::Delete, now.mono);
+            self.health
+                .succeeded_for(Activity::Delete, Some(job.partition), now.mono);
         }
         let remaining = job.segments.split_off(count);
         if !remaining.is_empty() {
             self.retry_later(&job, now);
         }
-        if job.kind == Kind::Discard {
+        // The partition's leader repeats a deletion that has a record.
+        if job.kind == Kind::Discard && remaining.iter().any(|it| self.state_of(it).is_none()) {
+            self.discard_backoff
+                .fail(self.options.retry, &mut self.prng, now.mono);
             self.discard(remaining);
+        } else if self.discards.is_empty() {
+            self.discard_backoff = Backoff::default();
         }
         if count > 0 {
             job.phase = self.recording(DeleteFinished, now);
@@ -549,7 +574,8 @@ impl Manager {
             && tracked.delete_backoff.until <= now.mono
         {
             tracked.delete_backoff = Backoff::default();
-            self.deletions.enqueue(job.partition);
+            self.deletions
+                .enqueue(job.partition, tracked.delete_backoff);
         }
     }
 

@@ -3,12 +3,15 @@
 //!
 //! - `topic` replays and writes the metadata topic.
 //! - `tracking` follows each partition's role and configuration, and inspects it periodically.
+//! - `store` checks that the store is the cluster's, and `adoption` makes it so.
 //! - `jobs` takes an upload or a deletion through its records and its work in the object store.
 
+mod adoption;
 mod deleted;
 pub(crate) mod health;
 mod jobs;
 mod options;
+mod store;
 mod topic;
 mod tracking;
 
@@ -19,7 +22,6 @@ use std::time::Duration;
 
 use milena_base::{Instant, Now, Prng, TopicIdPartition};
 use milena_quota::Rate;
-use milena_tiered::storage::{Access, Identity};
 use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use crate::broker::Broker;
@@ -31,7 +33,8 @@ use deleted::PendingDeletions;
 use health::Reporter;
 use jobs::{Job, Pool};
 pub(crate) use options::check;
-use options::{Options, TopicOptions};
+use options::{Backoff, Options, TopicOptions};
+use store::StoreCheck;
 use topic::MetadataTopic;
 use tracking::Tracked;
 
@@ -60,6 +63,10 @@ impl Mailbox for Tiering {
             TieringEvent::Deleted { job, count, error } => {
                 manager.on_deleted(job, count, error, now);
             }
+            TieringEvent::Verified { result, segments } => {
+                manager.on_verified(result, segments, now.mono)
+            }
+            TieringEvent::Marked(result) => manager.on_marked(result, now.mono, out),
             TieringEvent::Stop => {
                 manager.topic.save();
                 self.0 = None;
@@ -86,6 +93,7 @@ impl Mailbox for Tiering {
 struct Manager {
     broker: Broker,
     storage: Arc<RemoteStorage>,
+    store: StoreCheck,
     options: Options,
     prng: Prng,
     /// Whether the first metadata image is published.
@@ -103,6 +111,7 @@ struct Manager {
     deletions: Pool,
     /// Uploads of this process that will never be recorded as finished.
     discards: VecDeque<SegmentMetadata>,
+    discard_backoff: Backoff,
     copy_rate: Rate,
     throttled_until: Instant,
     health: Reporter,
@@ -117,6 +126,7 @@ impl Manager {
         let path = config.metadata_log_dir().join(deleted::FILE);
         Manager {
             storage,
+            store: StoreCheck::default(),
             options: Options::of(config),
             prng,
             is_started: false,
@@ -130,6 +140,7 @@ impl Manager {
             uploads: Pool::default(),
             deletions: Pool::default(),
             discards: VecDeque::new(),
+            discard_backoff: Backoff::default(),
             copy_rate: Rate::default(),
             throttled_until: Instant::ZERO,
             health: Reporter::new(broker.view.clone()),
@@ -140,9 +151,9 @@ impl Manager {
 
     fn on_published(&mut self, changed: &[TopicIdPartition], now: Now) {
         self.options = Options::of(self.broker.view.layers().current());
-        let gate = self.storage.gate();
-        gate.set_access(Access::of(self.broker.view.layers().current()));
-        gate.set_identity(Identity::Named);
+        self.storage
+            .gate()
+            .configure(self.broker.view.layers().current());
         if self.topic.follow_metadata() {
             self.reload(now);
         }
@@ -180,6 +191,7 @@ impl Manager {
         // The first call reads local records, and the second one sends the writes that follow from them.
         self.topic.send(now, out);
         self.apply_changes(now, out);
+        self.check_store(now.mono, out);
         self.inspect_due(now, out);
         self.start_jobs(now, out);
         self.advance_jobs(now, out);
@@ -187,8 +199,8 @@ impl Manager {
         self.topic.save_if_due(now.mono);
         self.report(now.mono);
         let waits = [
-            self.uploads.backoff.until,
-            self.deletions.backoff.until,
+            self.store.due,
+            self.discard_backoff.until,
             self.throttled_until,
         ];
         let waits = waits.into_iter().filter(|at| *at > now.mono);

@@ -135,7 +135,6 @@ pub(super) struct Options {
     pub custom_metadata_bytes_max: usize,
     pub upload_age_ms_max: Option<i64>,
     pub may_upload: bool,
-    pub may_delete: bool,
     pub retry: Retry,
 }
 
@@ -156,7 +155,6 @@ impl Options {
             custom_metadata_bytes_max: count("remote.log.metadata.custom.metadata.max.bytes"),
             upload_age_ms_max: (upload_age_ms >= 0).then_some(upload_age_ms),
             may_upload: !config.boolean("remote.storage.read.only"),
-            may_delete: may_delete(config),
             retry: Retry {
                 first: config.millis("remote.log.manager.task.retry.backoff.ms"),
                 longest: config.millis("remote.log.manager.task.retry.backoff.max.ms"),
@@ -164,10 +162,6 @@ impl Options {
             },
         }
     }
-}
-
-pub(super) fn may_delete(config: &NodeConfig) -> bool {
-    config.boolean("remote.storage.deletion.enable") && !config.boolean("remote.storage.read.only")
 }
 
 /// The bounds of an exponential backoff.

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use milena_base::{Epoch, Instant, Now, Offset, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_config::TopicSettings;
-use milena_log::{LeaderEpochs, Log, SegmentSummary};
+use milena_log::{LeaderEpochs, Log, LogStartProof, SegmentSummary, UploadProof};
 use milena_metadata::{ConfigResource, Image, Topic};
 use milena_tiered::RemoteLog;
 use milena_tiered::catalog::{Entry, MetadataRecord};
-use milena_tiered::plan::{self, Backlog, CopyLag, LocalLog, Retention};
+use milena_tiered::plan::{self, Backlog, CopyLag, ExpiredBelow, LocalLog, Retention};
 use tracing::info;
 
 use super::Manager;
@@ -91,7 +91,7 @@ impl Manager {
             let settings = cached.as_ref().and_then(|(_, settings)| settings.as_ref());
             let mode = settings.and_then(|settings| self.mode_of(topic, id.partition, settings));
             let Some((mode, settings)) = mode.zip(settings) else {
-                self.untrack(*id);
+                self.untrack(*id, now);
                 continue;
             };
             let tracked = self.set_mode(*id, &topic.name, mode, now);
@@ -125,12 +125,12 @@ impl Manager {
         if self.is_deletion_recorded(id) || self.pending.partitions.contains(&id) {
             self.set_mode(id, &name.unwrap_or_default(), Mode::Deleted, now);
         } else {
-            self.untrack(id);
+            self.untrack(id, now);
         }
     }
 
     fn is_deletion_recorded(&self, id: TopicIdPartition) -> bool {
-        self.topic.shard_of(id).is_deleted(id)
+        self.topic.is_deleted(id)
             || self.topic.log(id).is_some() && planted(Plant::SweepUnknownTopic)
     }
 
@@ -144,9 +144,9 @@ impl Manager {
         if self.tracked.get(&id).is_none_or(|old| old.mode != mode) {
             // Readers keep the segments across a change of leader.
             if matches!(mode, Mode::Follower | Mode::Leader(_)) {
-                self.forget(id);
+                self.forget(id, now);
             } else {
-                self.untrack(id);
+                self.untrack(id, now);
             }
             let index = self.topic.index_of(id);
             let ticket = self.topic.barrier(index);
@@ -171,8 +171,9 @@ impl Manager {
         self.tracked.get_mut(&id).expect("inserted above")
     }
 
-    fn forget(&mut self, id: TopicIdPartition) -> Option<Tracked> {
+    fn forget(&mut self, id: TopicIdPartition, now: Now) -> Option<Tracked> {
         let tracked = self.tracked.remove(&id)?;
+        self.health.forget(id, now.mono);
         self.timers.remove(&(tracked.inspect_at, id));
         let loading = self.loading.get_mut(&self.topic.index_of(id));
         if let Some((loading, ticket)) = loading.zip(tracked.ticket) {
@@ -182,8 +183,8 @@ impl Manager {
         Some(tracked)
     }
 
-    fn untrack(&mut self, id: TopicIdPartition) {
-        let Some(tracked) = self.forget(id) else {
+    fn untrack(&mut self, id: TopicIdPartition, now: Now) {
+        let Some(tracked) = self.forget(id, now) else {
             return;
         };
         self.broker.remote.catalog.withdraw(id);
@@ -197,9 +198,11 @@ impl Manager {
     /// Starts again after replayed metadata was discarded or replaced.
     pub(super) fn reload(&mut self, now: Now) {
         self.cancel_jobs();
+        // The number of shards may have changed.
+        self.loading.clear();
         let mut ids: Vec<TopicIdPartition> = self.tracked.keys().copied().collect();
         for id in &ids {
-            self.untrack(*id);
+            self.untrack(*id, now);
             self.forget_uploads(*id);
         }
         ids.extend(
@@ -333,11 +336,12 @@ impl Manager {
         // The lock keeps a truncation from coming between the computation and its use.
         let (mut local, highest_remote, unknown_below) = hosted.partition.with_log(|log| {
             let unknown_below = restore_epochs(&hosted, log, &remote);
+            log.cover_with_epochs();
             let local = local_log(&hosted, log);
             let uploaded = plan::uploaded(&remote, &local);
-            log.set_uploaded(uploaded.as_ref().map(|proof| proof as _));
-            let highest_remote = plan::highest_remote(&remote, &local);
-            (local, highest_remote, unknown_below)
+            let trusted = uploaded.filter(|_| self.trusts_uploads(id, local.local_start));
+            log.set_uploaded(trusted.as_ref().map(|proof| proof as _));
+            (local, uploaded.map(|it| it.highest_remote()), unknown_below)
         })?;
         if let Some(offset) = unknown_below {
             let error = format!(
@@ -346,15 +350,16 @@ impl Manager {
                  records. Stop the broker and copy that file from another replica, or delete the records",
                 hosted.partition.name
             );
-            self.health.failed(Activity::Upload, &error, now.mono);
+            self.health
+                .failed_for(Activity::Upload, Some(id), &error, now.mono);
             return None;
         }
         let Mode::Leader(epoch) = mode else {
             return None;
         };
         self.led(id, epoch)?;
-        let first = plan::first_available(&remote, &local);
-        if first > local.log_start && self.raise_log_start(&hosted, first, out) {
+        let first = plan::after_deletions(&remote, &local);
+        if first.log_start() > local.log_start && self.raise_log_start(&hosted, first, out) {
             reached("a leader raises the log start to its first remote segment");
             local = hosted.partition.with_log(|log| local_log(&hosted, log))?;
         }
@@ -392,11 +397,11 @@ impl Manager {
             .insert(id, (remote.topic().clone(), tiers));
     }
 
-    /// Returns whether the log start is now at least `offset`.
-    fn raise_log_start(&self, hosted: &Hosted, offset: Offset, out: &mut Outbox) -> bool {
-        let is_raised = hosted.partition.delete_records(offset).is_ok();
+    /// Returns whether the log start is now at least that of the proof.
+    fn raise_log_start(&self, hosted: &Hosted, proof: ExpiredBelow, out: &mut Outbox) -> bool {
+        let is_raised = hosted.partition.raise_log_start(&proof).is_ok();
         if is_raised {
-            info!(partition = %hosted.partition.name, log_start = offset.0,
+            info!(partition = %hosted.partition.name, log_start = proof.log_start().0,
                 "Raised the log start offset, because earlier remote segments have expired or are deleted.");
             // Followers learn the log start from their fetches.
             self.broker.waiting.wake(hosted.partition.id, out);
@@ -408,10 +413,14 @@ impl Manager {
         let Some(view) = self.refresh(id, now, out) else {
             return;
         };
+        self.report_unknown(id, &view, now.mono);
+        if plan::backlog(&view.segments, &view.local, view.highest_remote).segments == 0 {
+            self.health.forget_activity(Activity::Upload, id, now.mono);
+        }
         let tracked = &self.tracked[&id];
         if tracked.copy_lag.is_some() && self.options.may_upload {
             self.roll_if_old(&view.hosted, now, out);
-            self.uploads.enqueue(id);
+            self.uploads.enqueue(id, tracked.upload_backoff);
         }
         // While deletion is disabled, expired records stay readable.
         let may_delete = self.storage.gate().may_delete();
@@ -429,7 +438,7 @@ impl Manager {
         if let Some(tracked) = self.tracked.get_mut(&id) {
             tracked.size_time = self.storage.runtime().now().mono.since(began);
         }
-        if expiry.log_start == view.local.log_start
+        if expiry.log_start.log_start() == view.local.log_start
             || self.raise_log_start(&view.hosted, expiry.log_start, out)
         {
             self.set_expired(id, expiry.segments.into_iter(), now);
@@ -438,6 +447,22 @@ impl Manager {
                 plan::backlog(&view.segments, &view.local, view.highest_remote),
             );
         }
+    }
+
+    /// Reports offsets of the log that are neither local nor in a known segment. They stay part of the log.
+    fn report_unknown(&mut self, id: TopicIdPartition, view: &LeaderView, now: Instant) {
+        let (local, activity) = (&view.local, Activity::FindSegments);
+        let remote_part = local.log_start..local.local_start;
+        let unknown = self
+            .remote_log(id)
+            .first_unknown(&local.epochs, remote_part);
+        let Some(offset) = unknown.filter(|_| self.topic.is_loaded()) else {
+            return self.health.succeeded_for(activity, Some(id), now);
+        };
+        let name = &view.hosted.partition.name;
+        let error =
+            format!("{name}: no recorded segment holds offset {offset}, and retention stops there");
+        self.health.failed_for(activity, Some(id), &error, now);
     }
 
     /// Closes the active segment if its records have waited for `remote.storage.upload.max.age.ms`.
@@ -465,8 +490,10 @@ impl Manager {
         };
         tracked.expired = entries.map(|e| (e.start, e.id, e.size)).collect();
         tracked.expired_bytes = tracked.expired.iter().map(|e| u64::from(e.2)).sum();
-        if !tracked.expired.is_empty() && tracked.delete_backoff.until <= now.mono {
-            self.deletions.enqueue(id);
+        if tracked.expired.is_empty() {
+            self.health.forget_activity(Activity::Delete, id, now.mono);
+        } else if tracked.delete_backoff.until <= now.mono {
+            self.deletions.enqueue(id, tracked.delete_backoff);
         }
     }
 
@@ -497,7 +524,7 @@ impl Manager {
             self.pending.remove(id, &*self.broker.partitions.dirs.disk);
         }
         let Some(topic) = topic else {
-            return self.untrack(id);
+            return self.untrack(id, now);
         };
         let Some(tracked) = self.tracked.get_mut(&id) else {
             return;
@@ -520,7 +547,8 @@ impl Manager {
             event_timestamp: now.wall,
         };
         if let Ok(value) = record.encode() {
-            self.topic.write(id, None, vec![value]);
+            let values = self.topic.holders(id).map(|index| (index, value.clone()));
+            self.topic.write(None, values.collect());
         }
     }
 }

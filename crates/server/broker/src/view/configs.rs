@@ -114,13 +114,16 @@ impl View {
 
     /// The topics with `retention.on.full=true`.
     pub(crate) fn topics_to_drop_from(&self) -> BTreeSet<Uuid> {
-        let all = self.image().configs.get(&ConfigResource::default_broker());
+        let image = self.image();
+        let all = image.configs.get(&ConfigResource::default_broker());
         let topics = all.iter().filter_map(|(stored, value)| {
             let (key, id) = OwnKey::parse_stored(stored)?;
             let is_told = key.name == RETENTION_ON_FULL && switch(value) == Some(true);
             is_told.then(|| id.parse().ok()).flatten()
         });
-        topics.collect()
+        // An earlier version accepted the key for this topic, whose loss would hide every remote segment.
+        let remote_metadata = image.topics.id(milena_tiered::catalog::TOPIC);
+        topics.filter(|id| Some(*id) != remote_metadata).collect()
     }
 
     /// A topic's settings on this broker.

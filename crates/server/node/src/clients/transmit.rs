@@ -265,7 +265,7 @@ fn send_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::R
     })
 }
 
-/// For files without a descriptor (a simulated disk under a real socket).
+/// For files without a descriptor (records from remote storage, or a simulated disk under a real socket).
 fn copy_slice(socket: &WriteHalf<'_>, slice: &FileSlice, length: usize) -> io::Result<usize> {
     let mut buffer = vec![0; length.min(64 * 1024)];
     slice.file.read_exact_at(&mut buffer, slice.position)?;

@@ -37,9 +37,10 @@ impl Host for ThisBroker {
         let layers = self.edge.broker.view.layers();
         let config = layers.current();
         let interval = u64::try_from(config.long(INTERVAL)).ok()?;
-        (!config.boolean("remote.storage.read.only")).then(|| Settings {
+        let gate = self.edge.broker.remote.storage.as_ref()?.gate();
+        gate.may_write().then(|| Settings {
             interval: Duration::from_millis(interval),
-            may_delete: config.boolean("remote.storage.deletion.enable"),
+            may_delete: gate.may_delete(),
         })
     }
 

@@ -60,6 +60,9 @@ async fn maintain(storage: Arc<RemoteStorage>, edge: Arc<Edge>) {
 async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
     // Only then is it known whether the cluster is read-only.
     edge.until_served().await;
+    storage
+        .gate()
+        .configure(edge.broker.view.layers().current());
     let name = edge.broker.view.node().0.to_string();
     let mut reported: Option<Instant> = None;
     let mut is_first = true;
@@ -73,6 +76,11 @@ async fn probe(storage: Arc<RemoteStorage>, edge: Arc<Edge>, location: String) {
         match storage.probe(&name, !is_read_only).await {
             Ok(()) if is_first || reported.is_some() => {
                 info!("remote storage at {location} is available");
+                if !is_read_only && let Err(reason) = storage.protect_backups().await {
+                    warn!(
+                        "other users can still read some backups, which contain secrets: {reason}"
+                    );
+                }
                 reported = None;
             }
             Err(reason) if reported.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) => {

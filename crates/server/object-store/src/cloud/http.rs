@@ -13,6 +13,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 
+use super::streamed::Streamed;
 use crate::settings::CloudSettings;
 
 /// Enough for a page of a listing.
@@ -112,18 +113,23 @@ impl Http {
         let misconfigured =
             |what: &str| Failure::Misconfigured(format!("the request has an invalid {what}"));
         let url = Url::parse(&head.uri.to_string()).map_err(|_| misconfigured("URL"))?;
-        let body = body
-            .collect()
-            .await
-            .map_err(|_| misconfigured("body"))?
-            .to_bytes();
+        let length = body.content_length();
         let limit = head.extensions.get::<BodyLimit>().map(|limit| limit.0);
-        let transfer =
-            (body.len() as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
+        let transfer = (length as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
         let limit = limit.unwrap_or(RESPONSE_BYTES_MAX);
         let timeout = ATTEMPT_TIMEOUT + Duration::from_secs(transfer.min(3600));
-        let mut request = Request::new(head.method, url)
-            .body(body)
+        let streamed = Streamed::replacing(length).filter(|_| head.method == hyper::Method::PUT);
+        let request = Request::new(head.method, url);
+        let request = match streamed {
+            Some(streamed) => streamed.attach_to(request),
+            None => request.body(
+                body.collect()
+                    .await
+                    .map_err(|_| misconfigured("body"))?
+                    .to_bytes(),
+            ),
+        };
+        let mut request = request
             .timeout(self.attempt_timeout.unwrap_or(timeout))
             .response_bytes_max(limit.max(ERROR_BYTES_MAX));
         for (name, value) in &head.headers {

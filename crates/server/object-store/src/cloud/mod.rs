@@ -3,6 +3,8 @@
 mod http;
 mod incomplete;
 mod providers;
+mod streamed;
+mod upload;
 
 use std::error::Error;
 use std::fmt;
@@ -13,17 +15,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_tiered::store::{ObjectInfo, Store, StoreError, StoreResult, Upload};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
-use object_store::multipart::{MultipartStore, PartId};
+use object_store::multipart::MultipartStore;
 use object_store::path::Path;
-use object_store::{
-    Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions,
-};
+use object_store::{Attribute, Attributes, GetOptions, ObjectStore, ObjectStoreExt, PutOptions};
 
 use crate::OpenError;
 use crate::runtime::random;
-use crate::settings::CloudSettings;
+use crate::settings::{CloudSettings, Provider};
 use http::{BodyLimit, Failure, Http};
 use incomplete::Incomplete;
+pub(crate) use upload::BUFFERED_PART_BYTES_MAX;
+use upload::CloudUpload;
 
 const ATTEMPTS_MAX: u32 = 5;
 /// The first back-off. It doubles with each attempt, and up to half of it is added at random.
@@ -39,6 +41,10 @@ pub(crate) struct CloudStore(Arc<Bucket>);
 
 struct Bucket {
     client: Arc<dyn Client>,
+    /// The client for parts that are streamed from a file; `None` if the options need the bytes of a part in advance.
+    streaming: Option<Arc<dyn Client>>,
+    /// Whether a streamed part is sent with its MD5, in place of a signature over its bytes.
+    sends_md5: bool,
     incomplete: Option<Incomplete>,
     location: String,
     secrets: Vec<String>,
@@ -50,7 +56,7 @@ struct Bucket {
 
 pub(crate) fn open(settings: &CloudSettings) -> Result<CloudStore, OpenError> {
     let (location, secrets) = (settings.location(), providers::secrets(settings));
-    let (client, incomplete) =
+    let (client, streaming, incomplete) =
         providers::build(settings, Http::new(settings)).map_err(|reason| {
             OpenError(format!(
                 "cannot open {location}: {}",
@@ -63,6 +69,8 @@ pub(crate) fn open(settings: &CloudSettings) -> Result<CloudStore, OpenError> {
     }
     Ok(CloudStore(Arc::new(Bucket {
         client,
+        streaming,
+        sends_md5: settings.provider == Provider::S3,
         incomplete,
         location,
         secrets,
@@ -237,18 +245,8 @@ impl Store for CloudStore {
 
     fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>> {
         Box::pin(async move {
-            Ok(Box::new(CloudUpload {
-                bucket: self.0.clone(),
-                path: path(key)?,
-                buffer: Vec::new(),
-                id: None,
-                parts: Vec::new(),
-            }) as Box<dyn Upload>)
+            Ok(Box::new(CloudUpload::new(self.0.clone(), path(key)?)) as Box<dyn Upload>)
         })
-    }
-
-    fn upload_buffer_bytes(&self) -> usize {
-        self.0.part_bytes
     }
 
     fn get<'a>(&'a self, key: &'a str, bytes_max: u64) -> StoreResult<'a, Bytes> {
@@ -321,99 +319,5 @@ impl Store for CloudStore {
 impl fmt::Debug for CloudStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.location)
-    }
-}
-
-/// Buffers one part. An object that fits into it is written with a single request.
-struct CloudUpload {
-    bucket: Arc<Bucket>,
-    path: Path,
-    buffer: Vec<u8>,
-    id: Option<String>,
-    parts: Vec<PartId>,
-}
-
-impl CloudUpload {
-    async fn send_part(&mut self) -> Result<(), StoreError> {
-        let (bucket, path) = (&*self.bucket, &self.path);
-        let key: &str = path.as_ref();
-        let id = match &self.id {
-            Some(id) => id.clone(),
-            None => {
-                let options = PutMultipartOptions::from(bucket.attributes.clone());
-                let request = || bucket.client.create_multipart_opts(path, options.clone());
-                bucket.call(key, request).await?
-            }
-        };
-        self.id = Some(id.clone());
-        let (part, number) = (
-            Bytes::from(std::mem::take(&mut self.buffer)),
-            self.parts.len(),
-        );
-        let request = || {
-            bucket
-                .client
-                .put_part(path, &id, number, part.clone().into())
-        };
-        let sent = bucket.call(key, request).await?;
-        self.parts.push(sent);
-        // Reusing the buffer avoids page faults and fragmentation.
-        self.buffer = part.try_into_mut().map(Vec::from).unwrap_or_default();
-        self.buffer.clear();
-        Ok(())
-    }
-
-    async fn finish(&mut self) -> Result<(), StoreError> {
-        let Some(id) = self.id.clone() else {
-            let bytes = Bytes::from(std::mem::take(&mut self.buffer));
-            return self.bucket.put(self.path.as_ref(), bytes).await;
-        };
-        self.send_part().await?;
-        let request = || {
-            self.bucket
-                .client
-                .complete_multipart(&self.path, &id, self.parts.clone())
-        };
-        self.bucket
-            .call(self.path.as_ref(), request)
-            .await
-            .map(drop)
-    }
-}
-
-impl Upload for CloudUpload {
-    fn write(&mut self, mut bytes: Bytes) -> StoreResult<'_, ()> {
-        Box::pin(async move {
-            let part_bytes = self.bucket.part_bytes;
-            while !bytes.is_empty() {
-                if self.buffer.len() == part_bytes {
-                    self.send_part().await?;
-                }
-                let room = part_bytes - self.buffer.len();
-                self.buffer.reserve_exact(room);
-                self.buffer
-                    .extend_from_slice(&bytes.split_to(room.min(bytes.len())));
-            }
-            Ok(())
-        })
-    }
-
-    fn complete(mut self: Box<Self>) -> StoreResult<'static, ()> {
-        Box::pin(async move {
-            let result = self.finish().await;
-            if result.is_err() {
-                drop(self.abort().await);
-            }
-            result
-        })
-    }
-
-    fn abort(self: Box<Self>) -> StoreResult<'static, ()> {
-        Box::pin(async move {
-            match &self.id {
-                Some(id) => self.bucket.abort(self.path.as_ref(), id).await,
-                None => Ok(()),
-            }
-        })
     }
 }

@@ -31,7 +31,8 @@ const CREDENTIAL_NAMES: [&str; 9] = [
     "application_credentials",
 ];
 
-type Built = Result<(Arc<dyn Client>, Option<Incomplete>), String>;
+/// The client, the one for streamed parts, and the access to incomplete uploads.
+type Built = Result<(Arc<dyn Client>, Option<Arc<dyn Client>>, Option<Incomplete>), String>;
 
 pub(super) fn build(settings: &CloudSettings, http: Http) -> Built {
     match settings.provider {
@@ -145,6 +146,8 @@ fn s3(settings: &CloudSettings, http: Http) -> Built {
         ]
         .into_iter()
         .any(has);
+    let has_signing_option = has(Key::UnsignedPayload);
+    let has_checksum = has(Key::Checksum);
     let no_metadata = settings.environment.get("AWS_EC2_METADATA_DISABLED");
     if !has_source && no_metadata.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Err("no credentials are configured, and AWS_EC2_METADATA_DISABLED is set".into());
@@ -171,11 +174,19 @@ fn s3(settings: &CloudSettings, http: Http) -> Built {
         (None, false) => format!("https://s3.{region}.amazonaws.com/{bucket}"),
     };
     let is_anonymous = is_true(Key::SkipSignature);
+    let may_stream = !has_checksum && (!has_signing_option || is_true(Key::UnsignedPayload));
     let builder = builder.with_bucket_name(bucket).with_retry(no_retries());
-    let client = builder.with_http_connector(http.clone()).build();
-    let client = client.map_err(|error| error.to_string())?;
+    let builder = builder.with_http_connector(http.clone());
+    let client = builder.clone().build().map_err(|error| error.to_string())?;
+    let builder = builder.with_credentials(client.credentials().clone());
+    let streaming = builder.with_unsigned_payload(true).build();
+    let streaming: Arc<dyn Client> = Arc::new(streaming.map_err(|error| error.to_string())?);
     let signer = (!is_anonymous).then(|| Signer::Aws(client.credentials().clone(), region));
-    Ok((Arc::new(client), Some(Incomplete { http, url, signer })))
+    Ok((
+        Arc::new(client),
+        may_stream.then_some(streaming),
+        Some(Incomplete { http, url, signer }),
+    ))
 }
 
 fn gcs(settings: &CloudSettings, http: Http) -> Built {
@@ -201,7 +212,12 @@ fn gcs(settings: &CloudSettings, http: Http) -> Built {
     let client = builder.with_http_connector(http.clone()).build();
     let client = client.map_err(|error| error.to_string())?;
     let signer = (!is_anonymous).then(|| Signer::Google(client.credentials().clone()));
-    Ok((Arc::new(client), Some(Incomplete { http, url, signer })))
+    let client: Arc<dyn Client> = Arc::new(client);
+    Ok((
+        client.clone(),
+        Some(client),
+        Some(Incomplete { http, url, signer }),
+    ))
 }
 
 fn azure(settings: &CloudSettings, http: Http) -> Built {
@@ -215,8 +231,9 @@ fn azure(settings: &CloudSettings, http: Http) -> Built {
         .with_container_name(&settings.bucket)
         .with_retry(no_retries());
     let client = builder.with_http_connector(http).build();
+    let client: Arc<dyn Client> = Arc::new(client.map_err(|error| error.to_string())?);
     // Azure has no request that discards uncommitted blocks. It drops them after seven days.
-    Ok((Arc::new(client.map_err(|error| error.to_string())?), None))
+    Ok((client.clone(), Some(client), None))
 }
 
 /// The plugin's credentials file. It is read for each request, so that rotated credentials apply at once.

@@ -10,15 +10,25 @@ use std::time::Duration;
 
 use milena_config::{NodeConfig, SystemProperties};
 use milena_tiered::StorageSettings;
-use milena_tiered::storage::ReadLimits;
+use milena_tiered::storage::{CompressionMode, ReadLimits};
 
 use crate::OpenError;
+use crate::cloud::BUFFERED_PART_BYTES_MAX;
 use keys::Keys;
 
 const URL: &str = "remote.storage.url";
 pub(crate) const OPTION_PREFIX: &str = "remote.storage.option.";
 const MANAGER_CLASS: &str = "remote.log.storage.manager.class.name";
 const PLUGIN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
+const CONNECTION_STRING: &str = "AZURE_STORAGE_CONNECTION_STRING";
+/// The ends of the keys that set the size of a part.
+const PART_SIZE_KEYS: [&str; 5] = [
+    "part_bytes",
+    "part.bytes",
+    "upload.part.size",
+    "upload.chunk.size",
+    "upload.block.size",
+];
 /// S3 and GCS require at least 5 MiB.
 const PART_BYTES: std::ops::RangeInclusive<u64> = 5 << 20..=1 << 30;
 const MILLIS: std::ops::RangeInclusive<u64> = 1..=86_400_000;
@@ -107,6 +117,10 @@ impl Settings {
         }
         let mut warnings = keys.finish();
         warnings.extend(options.finish());
+        if let Backend::Cloud(cloud) = &backend {
+            warnings.extend(cloud.ignored_variables());
+            warnings.extend(cloud.ignored_part_size(config, &storage));
+        }
         Ok(Settings {
             backend,
             storage,
@@ -239,13 +253,76 @@ impl CloudSettings {
             "the scheme of the endpoint selects HTTP or HTTPS",
         );
         self.options.extend(options.take_all());
-        Ok(())
+        match self.variable(CONNECTION_STRING) {
+            // As for Azure's own tools, the variable is the last resort.
+            Some(text) if self.provider == Provider::Azure && self.uses_connection_variable() => {
+                let configured = std::mem::take(&mut self.options);
+                let applied = self.parse_connection_string(&text);
+                self.options.extend(configured);
+                self.environment.remove(CONNECTION_STRING);
+                applied.map_err(|reason| OpenError(format!("{CONNECTION_STRING}: {reason}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn variable(&self, name: &str) -> Option<String> {
+        let value = self.environment.get(name);
+        value.filter(|value| !value.trim().is_empty()).cloned()
+    }
+
+    /// Whether no option and no other variable names an account.
+    fn uses_connection_variable(&self) -> bool {
+        !self
+            .options
+            .keys()
+            .any(|name| name.ends_with("account_name"))
+            && self.variable("AZURE_STORAGE_ACCOUNT_NAME").is_none()
+    }
+
+    /// Warnings about variables that other clients of this store would use.
+    fn ignored_variables(&self) -> Vec<String> {
+        let (names, reason): (&[&str], _) = match self.provider {
+            Provider::S3 => (
+                &[
+                    "AWS_PROFILE",
+                    "AWS_DEFAULT_PROFILE",
+                    "AWS_SHARED_CREDENTIALS_FILE",
+                    "AWS_CONFIG_FILE",
+                ],
+                "Milena reads no AWS profiles; use AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a role, or \
+                 remote.storage.option.credentials_file",
+            ),
+            Provider::Azure => (
+                &[CONNECTION_STRING],
+                "an option or another variable names the account",
+            ),
+            Provider::Gcs => return Vec::new(),
+        };
+        let set = names.iter().filter(|name| self.variable(name).is_some());
+        set.map(|name| format!("{name} has no effect: {reason}"))
+            .collect()
+    }
+
+    fn ignored_part_size(&self, config: &NodeConfig, storage: &StorageSettings) -> Option<String> {
+        let is_buffered =
+            storage.compression != CompressionMode::Never || storage.encryption.is_some();
+        let is_size = |key: &&String| PART_SIZE_KEYS.iter().any(|end| key.ends_with(end));
+        let key = config.originals().keys().find(is_size)?;
+        (is_buffered && self.part_bytes > BUFFERED_PART_BYTES_MAX).then(|| {
+            format!("{key} has no effect on compressed or encrypted segments: their parts have at most 8 MiB")
+        })
     }
 
     fn apply_connection_string(&mut self, keys: &mut Keys, key: &str) -> Result<(), OpenError> {
         let Some(text) = keys.take(key) else {
             return Ok(());
         };
+        self.parse_connection_string(&text)
+            .map_err(|reason| keys.error(key, reason))
+    }
+
+    fn parse_connection_string(&mut self, text: &str) -> Result<(), &'static str> {
         let pairs = text
             .split(';')
             .filter_map(|pair| pair.trim().split_once('='));
@@ -262,7 +339,7 @@ impl CloudSettings {
         if endpoint.is_none() || get("accountkey").or(get("sharedaccesssignature")).is_none() {
             let reason =
                 "it needs AccountName or BlobEndpoint, and AccountKey or SharedAccessSignature";
-            return Err(keys.error(key, reason));
+            return Err(reason);
         }
         // With an endpoint and a signature, the account name is required but not used.
         self.set("account_name", account.or(Some("unnamed".into())));

@@ -1,7 +1,10 @@
 //! What every store must do.
 
+use std::os::unix::fs::PermissionsExt;
+
 use bytes::Bytes;
 use milena_base::{Now, Prng};
+use milena_disk::{Disk, FileSlice, Generation, OpenMode, SimDisk};
 use milena_tiered::store::{SimRuntime, SimStore};
 use milena_tiered::{Store, StoreError};
 
@@ -28,6 +31,7 @@ fn is_missing<T>(result: Result<T, StoreError>) -> bool {
 pub async fn check(store: &dyn Store, can_abort: bool) {
     objects(store).await;
     uploads(store).await;
+    uploads_from_a_file(store).await;
     if can_abort {
         interrupted_uploads(store).await;
     }
@@ -92,6 +96,30 @@ async fn uploads(store: &dyn Store) {
     assert!(is_missing(store.get("aborted", 1).await));
 }
 
+async fn uploads_from_a_file(store: &dyn Store) {
+    let mut bytes = vec![0; 6 * MIB];
+    Prng::new(2).fill(&mut bytes);
+    let disk = SimDisk::new(1);
+    disk.create_dir_all("/logs".as_ref()).unwrap();
+    let file = disk.open("/logs/0.log".as_ref(), OpenMode::Create).unwrap();
+    file.write_all_at(&[&bytes], 0).unwrap();
+    // One request, and two parts with a piece that is split between them.
+    for length in [2 * MIB, 6 * MIB] {
+        let mut upload = store.start_upload("streamed").await.unwrap();
+        for (index, piece) in bytes[..length].chunks(2 * MIB).enumerate() {
+            let (position, size) = ((index * 2 * MIB) as u64, piece.len() as u32);
+            let source = FileSlice::new(file.clone(), position, size, &Generation::new(), 0);
+            upload
+                .write_from_file(piece.to_vec().into(), source)
+                .await
+                .unwrap();
+        }
+        upload.complete().await.unwrap();
+        assert!(store.get("streamed", length as u64).await.unwrap() == bytes[..length]);
+        store.delete("streamed").await.unwrap();
+    }
+}
+
 async fn interrupted_uploads(store: &dyn Store) {
     let mut killed = store.start_upload("k v/1.log").await.unwrap();
     let mut other = store.start_upload("k v/1.log2").await.unwrap();
@@ -118,6 +146,8 @@ fn the_s3_store_conforms() {
     let opened = open(&s3_lines(mock.port, "bucket"));
     opened.block_on(check(&*opened.store, true));
     assert!(mock.state().uploads.is_empty());
+    let is_streamed = |request: &&String| request.contains("content-md5: ");
+    assert_eq!(mock.state().requests.iter().filter(is_streamed).count(), 3);
 }
 
 #[test]
@@ -161,4 +191,32 @@ fn the_file_store_conforms_and_stays_in_its_root() {
     assert!(opened.block_on(store.delete("key")).is_err());
     assert!(opened.block_on(store.put("key", "x".into())).is_err());
     assert!(!root.exists());
+}
+
+#[test]
+fn new_and_existing_backups_in_a_directory_are_closed_to_other_users() {
+    let root = tempfile::tempdir().unwrap();
+    let opened = open(&format!(
+        "remote.storage.url=file://{}",
+        root.path().display()
+    ));
+    let (new, old, segment) = ("milena-backup/v1/new", "milena-backup/v1/old", "t/0.log");
+    for key in [new, old, segment] {
+        opened.block_on(opened.store.put(key, "x".into())).unwrap();
+    }
+    let mode = |key| {
+        root.path()
+            .join(key)
+            .metadata()
+            .unwrap()
+            .permissions()
+            .mode()
+            & 0o777
+    };
+    assert_eq!(mode(new), 0o660);
+    for key in [old, segment] {
+        std::fs::set_permissions(root.path().join(key), PermissionsExt::from_mode(0o644)).unwrap();
+    }
+    opened.block_on(opened.storage.protect_backups()).unwrap();
+    assert_eq!([mode(old), mode(segment)], [0o660, 0o644]);
 }

@@ -90,3 +90,19 @@ fn wrong_settings_are_refused_without_secrets() {
         );
     }
 }
+
+#[test]
+fn variables_of_other_clients_take_effect_or_are_named() {
+    let opened = open_with(&s3_lines(1, "bucket"), &[("AWS_PROFILE", "kafka")]).unwrap();
+    assert!(opened.warnings[0].starts_with("AWS_PROFILE has no effect"));
+    let mock = crate::mock::Mock::start();
+    let text = format!(
+        "AccountName=tester;AccountKey={SECRET};BlobEndpoint=http://127.0.0.1:{}",
+        mock.port
+    );
+    let variables = [("AZURE_STORAGE_CONNECTION_STRING", text.as_str())];
+    let opened = open_with("remote.storage.url=az://bucket", &variables).unwrap();
+    assert!(opened.warnings.is_empty());
+    drop(opened.block_on(opened.store.get("key", 1)));
+    assert!(mock.state().requests[0].contains("authorization: sharedkey tester:"));
+}

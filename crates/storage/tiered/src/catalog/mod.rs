@@ -3,6 +3,7 @@
 //! A [`Shard`] replays one partition of that topic into a [`RemoteLog`] for each of its user partitions. The
 //! [`Catalog`] holds the logs that are loaded, for readers on other threads.
 
+mod lineage;
 mod record;
 mod remote_log;
 mod shard;
@@ -16,7 +17,7 @@ use std::sync::RwLock;
 use milena_base::TopicIdPartition;
 
 pub use record::{MetadataRecord, RecordError, SegmentUpdate, TOPIC, partition_for};
-pub use remote_log::{Entry, RemoteLog};
+pub use remote_log::{Entry, RemoteLog, SegmentDeletion};
 pub use shard::{Position, Replayed, Shard};
 
 /// The remote logs of a broker's partitions. One mailbox writes it, and any thread reads it.

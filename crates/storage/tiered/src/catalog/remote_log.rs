@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use milena_base::{BrokerId, Epoch, Offset, Plant, Timestamp, TopicIdPartition, Uuid, planted};
-use milena_log::{EpochEntry, LeaderEpochs};
+use milena_base::{BrokerId, Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_log::EpochEntry;
 
 use crate::{SegmentId, SegmentMetadata, SegmentState};
 
@@ -94,10 +94,16 @@ impl Entry {
     }
 
     /// Each epoch that has records in this segment, with its first and last offset.
-    fn runs(&self) -> impl Iterator<Item = (Epoch, Offset, Offset)> + '_ {
+    pub(super) fn runs(&self) -> impl Iterator<Item = (Epoch, Offset, Offset)> + '_ {
         let ends = self.epochs().skip(1).map(|next| next.start_offset - 1);
         let runs = self.epochs().zip(ends.chain([self.end]));
-        let runs = runs.map(|(entry, last)| (entry.epoch, entry.start_offset, last));
+        // The first records of a segment have no epoch if they have an old message format.
+        let first = |index, entry: EpochEntry| match index {
+            0 => entry.start_offset.min(self.start),
+            _ => entry.start_offset,
+        };
+        let runs = runs.enumerate();
+        let runs = runs.map(move |(index, (entry, last))| (entry.epoch, first(index, entry), last));
         runs.filter(|(_, first, last)| first <= last)
     }
 
@@ -108,32 +114,6 @@ impl Entry {
         Some(EpochEntry {
             epoch,
             start_offset,
-        })
-    }
-
-    /// Whether all records of this segment, from the first of `epochs` on, are records of that log.
-    pub fn is_in_lineage(&self, epochs: &LeaderEpochs, log_end: Offset) -> bool {
-        let Some(earliest) = epochs.earliest().map(|entry| entry.start_offset) else {
-            return false;
-        };
-        let agrees = |(epoch, first, last): (Epoch, Offset, Offset)| {
-            last < earliest
-                || epochs.epoch_for(first.max(earliest)) == Some(epoch)
-                    && epochs.epoch_for(last) == Some(epoch)
-        };
-        (earliest..log_end).contains(&self.end)
-            && (self.runs().all(agrees) || planted(Plant::ForeignLineage))
-    }
-
-    /// Whether any record of this segment may belong to the log. After an unclean election, the beginning of a segment
-    /// can be the only copy of its records although the rest was truncated.
-    pub fn may_share_records(&self, epochs: &LeaderEpochs) -> bool {
-        let Some(earliest) = epochs.earliest().map(|entry| entry.start_offset) else {
-            return true;
-        };
-        let mut runs = self.runs();
-        runs.any(|(epoch, first, last)| {
-            last < earliest || epochs.epoch_for(first.max(earliest)) == Some(epoch)
         })
     }
 
@@ -150,6 +130,10 @@ impl Entry {
     }
 }
 
+/// A segment whose objects may be deleted. Only [`RemoteLog::deletion_of`] creates it.
+#[derive(Clone, Debug)]
+pub struct SegmentDeletion(pub(crate) SegmentMetadata);
+
 /// An immutable view of one partition's remote segments. Cloning it is cheap.
 #[derive(Clone, Debug)]
 pub struct RemoteLog {
@@ -161,6 +145,8 @@ pub struct RemoteLog {
     size_bytes: u64,
     /// No segment ends further than this after its start.
     span_max: i64,
+    /// The highest offset after a finished segment whose deletion is recorded.
+    pub(super) deleted_below: Offset,
 }
 
 impl RemoteLog {
@@ -172,6 +158,7 @@ impl RemoteLog {
             len: 0,
             size_bytes: 0,
             span_max: 0,
+            deleted_below: Offset::ZERO,
         }
     }
 
@@ -206,27 +193,30 @@ impl RemoteLog {
         Some(self.metadata(best))
     }
 
-    /// The finished segments that belong to the log with these epochs and this end, and that end at or after `from`,
-    /// in ascending order. They may overlap, because replicas roll at different offsets.
-    pub fn lineage<'a>(
-        &'a self,
-        epochs: &'a LeaderEpochs,
-        log_end: Offset,
-        from: Offset,
-    ) -> impl Iterator<Item = SegmentMetadata> + Send + 'a {
-        let entries = self.lineage_entries(epochs, log_end, from);
-        entries.map(|entry| self.metadata(entry))
+    /// The offset below which the deletion of finished segments is recorded.
+    pub fn deleted_below(&self) -> Offset {
+        self.deleted_below
     }
 
-    /// Like [`RemoteLog::lineage`], without allocating.
-    pub fn lineage_entries<'a>(
-        &'a self,
-        epochs: &'a LeaderEpochs,
-        log_end: Offset,
-        from: Offset,
-    ) -> impl Iterator<Item = &'a Entry> + Send + 'a {
-        let entries = self.entries(from).take_while(move |e| e.start < log_end);
-        entries.filter(move |entry| entry.is_finished() && entry.is_in_lineage(epochs, log_end))
+    /// The proof with which the objects of a segment are deleted. `None` unless its deletion is recorded, or it is an
+    /// upload that its own broker has abandoned and that has no record.
+    pub fn deletion_of(&self, segment: &SegmentMetadata) -> Option<SegmentDeletion> {
+        let is_proven = match self.get(segment.start_offset, segment.id.id) {
+            Some(entry) => entry.state == SegmentState::DeleteStarted,
+            None => segment.state == SegmentState::CopyStarted,
+        };
+        is_proven.then(|| SegmentDeletion(segment.clone()))
+    }
+
+    /// Adds the segments that another partition of the metadata topic records for the same partition.
+    pub fn merge(&mut self, other: &RemoteLog) {
+        self.deleted_below = self.deleted_below.max(other.deleted_below);
+        for entry in other.entries(Offset::ZERO) {
+            let own = self.get(entry.start, entry.id);
+            if own.is_none_or(|own| own.state < entry.state) {
+                self.put(entry.clone());
+            }
+        }
     }
 
     /// The segments in any state that end at or after `from`, ordered by their start.

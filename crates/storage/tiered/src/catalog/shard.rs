@@ -72,6 +72,9 @@ impl State {
             }
             (_, DeleteFinished) | (DeleteStarted, CopyFinished) => {}
             (_, state) => {
+                if entry.is_finished() && state == DeleteStarted {
+                    self.log.deleted_below = self.log.deleted_below.max(entry.end + 1);
+                }
                 entry.state = state;
                 entry.broker = update.broker;
                 entry.event_timestamp = update.event_timestamp;
@@ -87,7 +90,7 @@ impl State {
 #[derive(Debug, Default)]
 pub struct Shard {
     pub position: Position,
-    /// A partition without segments has no entry.
+    /// A partition keeps its entry after its last segment is deleted, until its topic is deleted too.
     pub(super) partitions: BTreeMap<TopicIdPartition, State>,
 }
 
@@ -122,7 +125,7 @@ impl Shard {
         } else {
             state.is_deleted = true;
         }
-        if state.log.is_empty() {
+        if state.log.is_empty() && (state.is_deleted || state.log.deleted_below == Offset::ZERO) {
             self.partitions.remove(&partition);
         }
     }

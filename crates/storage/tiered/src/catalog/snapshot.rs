@@ -7,7 +7,7 @@
 //! |---|---|
 //! | header | version, cluster id, id of the metadata topic, number of shards |
 //! | shard | position, number of partitions |
-//! | partition | topic name, topic id, index, whether it is deleted, number of chunks |
+//! | partition | topic name, topic id, index, whether it is deleted, the end of its deleted segments (since version 1), number of chunks |
 //! | chunk | up to 256 segments |
 
 use std::io;
@@ -26,7 +26,7 @@ use super::shard::{Position, Shard, State};
 
 /// The file's name in the metadata log directory.
 pub const FILE: &str = "remote-log-metadata-checkpoint";
-const VERSION: u16 = 0;
+const VERSION: u16 = 1;
 const FRAME_BYTES_MAX: u64 = 64 << 20;
 const BUFFER_BYTES: usize = 1 << 20;
 /// The size of a segment without epochs and custom metadata.
@@ -72,7 +72,7 @@ pub fn write<'a>(
         crc: 0,
         buffer: Vec::new(),
     };
-    frames.add(|out| put_header(out, origin))?;
+    frames.add(|out| put_header(out, VERSION, origin))?;
     for shard in shards {
         frames.add(|out| {
             out.put_i64(shard.position.next.0);
@@ -85,6 +85,7 @@ pub fn write<'a>(
                 out.put_slice(&partition.topic_id.0);
                 out.put_i32(partition.partition);
                 out.put_u8(state.is_deleted.into());
+                out.put_i64(state.log.deleted_below.0);
                 out.put_u32(state.log.chunks().count() as u32);
             })?;
             for chunk in state.log.chunks() {
@@ -115,19 +116,19 @@ pub fn read(
     };
     let header = frames.payload()?;
     let version = (&header[..]).try_get_u16()?;
-    if version != VERSION {
+    if version > VERSION {
         return Err(SnapshotError::Version(version));
     }
     let mut expected = Vec::new();
-    put_header(&mut expected, origin);
+    put_header(&mut expected, version, origin);
     if header != expected {
         return Err(SnapshotError::Foreign);
     }
-    let shards = (0..origin.shards).map(|_| read_shard(&mut frames));
+    let shards = (0..origin.shards).map(|_| read_shard(&mut frames, version));
     shards.collect::<Result<_, _>>().map(Some)
 }
 
-fn read_shard(frames: &mut FrameReader) -> Result<Shard, SnapshotError> {
+fn read_shard(frames: &mut FrameReader, version: u16) -> Result<Shard, SnapshotError> {
     let mut input = frames.payload()?;
     let mut shard = Shard {
         position: Position {
@@ -142,6 +143,9 @@ fn read_shard(frames: &mut FrameReader) -> Result<Shard, SnapshotError> {
         let partition = TopicIdPartition::new(get_uuid(&mut input)?, input.try_get_i32()?);
         let mut log = RemoteLog::empty(topic.into(), partition);
         let is_deleted = input.try_get_u8()? != 0;
+        if version > 0 {
+            log.deleted_below = Offset(input.try_get_i64()?);
+        }
         for _ in 0..input.try_get_u32()? {
             log.push_chunk(get_chunk(frames.payload()?)?);
         }
@@ -151,8 +155,8 @@ fn read_shard(frames: &mut FrameReader) -> Result<Shard, SnapshotError> {
     Ok(shard)
 }
 
-fn put_header(out: &mut Vec<u8>, origin: Origin<'_>) {
-    out.put_u16(VERSION);
+fn put_header(out: &mut Vec<u8>, version: u16, origin: Origin<'_>) {
+    out.put_u16(version);
     put_bytes(out, origin.cluster_id.as_bytes());
     out.put_slice(&origin.topic_id.0);
     out.put_u32(origin.shards as u32);
@@ -301,7 +305,7 @@ mod tests {
 
     use super::*;
     use crate::catalog::MetadataRecord;
-    use crate::catalog::testing::{PARTITION, log_in, segment, shard_of};
+    use crate::catalog::testing::{PARTITION, log_in, segment, shard_of, step};
 
     const ORIGIN: Origin<'static> = Origin {
         cluster_id: "cluster",
@@ -340,6 +344,54 @@ mod tests {
         assert_eq!((after.len(), after.size_bytes()), (600, 60_000));
         assert_eq!(before.size_bytes(), 60_000);
         assert!(before.entries(Offset(0)).eq(after.entries(Offset(0))));
+    }
+
+    #[test]
+    fn a_finished_deletion_is_remembered() {
+        let (disk, path, _) = written(3);
+        let deleted = [segment(0, 0, 9, &[(0, 0)])];
+        let mut shard = shard_of(&deleted);
+        shard.apply(&step(&deleted[0], crate::SegmentState::DeleteStarted));
+        shard.apply(&step(&deleted[0], crate::SegmentState::DeleteFinished));
+        write(&disk, path, ORIGIN, [&shard, &shard].into_iter()).unwrap();
+        let log = log_in(&read(&disk, path, ORIGIN).unwrap().unwrap()[0]);
+        assert_eq!((log.len(), log.deleted_below()), (0, Offset(10)));
+    }
+
+    #[test]
+    fn version_0_is_read() {
+        let (disk, path, shard) = written(3);
+        let mut frames = FrameWriter {
+            file: stage(&disk, path, &[]).unwrap(),
+            position: 0,
+            crc: 0,
+            buffer: Vec::new(),
+        };
+        let (origin, log) = (
+            Origin {
+                shards: 1,
+                ..ORIGIN
+            },
+            log_in(&shard),
+        );
+        frames.add(|out| put_header(out, 0, origin)).unwrap();
+        let position = [&[0; 16][..], &1_u32.to_be_bytes()].concat();
+        frames.add(|out| out.put_slice(&position)).unwrap();
+        let partition = [
+            &[0, 0, 0, 1, b't'][..],
+            &[7; 16],
+            &[0, 0, 0, 3, 0, 0, 0, 0, 1],
+        ]
+        .concat();
+        frames.add(|out| out.put_slice(&partition)).unwrap();
+        let entries = |out: &mut _| log.entries(Offset(0)).for_each(|it| put_entry(out, it));
+        frames.add(entries).unwrap();
+        frames.flush().unwrap();
+        place(&disk, path).unwrap();
+        assert_eq!(
+            log_in(&read(&disk, path, origin).unwrap().unwrap()[0]).len(),
+            3
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use milena_base::{Offset, Timestamp};
 use milena_config::TopicSettings;
 
-use super::LocalLog;
+use super::{ExpiredBelow, LocalLog};
 use crate::catalog::Entry;
 use crate::{RemoteLog, SegmentState};
 
@@ -29,7 +29,7 @@ impl Retention {
 /// What a leader deletes. It must raise its log start first.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Expiry<'a> {
-    pub log_start: Offset,
+    pub log_start: ExpiredBelow,
     /// In ascending order, so that an interrupted deletion leaves no gap.
     pub segments: Vec<&'a Entry>,
 }
@@ -49,7 +49,7 @@ pub fn expire<'a>(
     let known = entries.filter(|entry| entry.last_epoch() <= local.leader_epoch);
     let segments = known.filter(|entry| is_unneeded(entry, remote, local, log_start));
     Expiry {
-        log_start,
+        log_start: ExpiredBelow(log_start),
         segments: segments.collect(),
     }
 }
@@ -68,8 +68,9 @@ fn retained_from(
     });
     let mut log_start = local.log_start;
     for (entry, bytes) in distinct(remote, local) {
+        // Without a usable timestamp, the age counts from the upload.
         let newest = match entry.max_timestamp {
-            Timestamp::NONE => entry.event_timestamp,
+            newest if newest == Timestamp::NONE || newest > now => entry.event_timestamp,
             newest => newest,
         };
         let age_ms = now.0.saturating_sub(newest.0);
@@ -77,7 +78,11 @@ fn retained_from(
         let is_excess = excess > 0 && excess >= bytes;
         // Local records before a gap are not uploaded yet, and their age is unknown.
         let skips_local = entry.start > log_start.max(local.local_start);
-        if !(is_old || is_excess) || skips_local || entry.end >= local.last_stable {
+        let skips_unknown = remote
+            .first_unknown(&local.epochs, log_start..entry.start)
+            .is_some();
+        if !(is_old || is_excess) || skips_local || skips_unknown || entry.end >= local.last_stable
+        {
             break;
         }
         excess = excess.saturating_sub(bytes);
@@ -105,7 +110,9 @@ fn distinct<'a>(
 
 fn is_unneeded(entry: &Entry, remote: &RemoteLog, local: &LocalLog, log_start: Offset) -> bool {
     let precedes_history = local.epochs.earliest().is_some_and(|earliest| {
-        earliest.start_offset <= log_start && entry.last_epoch() < earliest.epoch
+        earliest.start_offset <= log_start
+            && entry.last_epoch() < earliest.epoch
+            && !(entry.is_finished() && remote.belongs(entry, &local.epochs, local.log_end))
     });
     // A replica that is elected with an empty disk starts again at offset 0. The earlier segments may be the only copy
     // of their records, so they stay until retention first applies to the new log.

@@ -10,7 +10,7 @@ mod expire;
 mod tests;
 
 use milena_base::{Epoch, Offset, Plant, planted};
-use milena_log::{LeaderEpochs, UploadProof};
+use milena_log::{LeaderEpochs, LogStartProof, UploadProof};
 
 use crate::{RemoteLog, SegmentState};
 pub use copy::{Backlog, CopyLag, backlog, next_upload, segment_epochs};
@@ -58,18 +58,30 @@ pub fn highest_remote(remote: &RemoteLog, local: &LocalLog) -> Option<Offset> {
         }
         let is_started = entry.state == SegmentState::CopyStarted;
         let counts = entry.is_finished() || is_started && planted(Plant::DeleteBeforeRecorded);
-        if counts && entry.is_in_lineage(&local.epochs, local.log_end) {
+        if counts && remote.belongs(entry, &local.epochs, local.log_end) {
             highest = highest.max(Some(entry.end));
         }
     }
     highest
 }
 
-/// The first offset that a leader can serve. It is above the log start if an earlier leader deleted segments before
-/// this replica learned of it, or if the log start was not checkpointed before a crash.
-pub fn first_available(remote: &RemoteLog, local: &LocalLog) -> Offset {
+/// A log start offset below which all segments are known to have expired or to be deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpiredBelow(Offset);
+
+impl LogStartProof for ExpiredBelow {
+    fn log_start(&self) -> Offset {
+        self.0
+    }
+}
+
+/// The log start offset after the recorded deletions. It is above the replica's own if an earlier leader deleted
+/// segments before this replica learned of it, or if the log start was not checkpointed before a crash. It never passes
+/// offsets whose segments are merely unknown.
+pub fn after_deletions(remote: &RemoteLog, local: &LocalLog) -> ExpiredBelow {
     let mut entries = remote.entries(local.log_start);
     let first = entries.find(|entry| entry.is_finished() && entry.may_share_records(&local.epochs));
     let first = first.map_or(local.local_start, |entry| entry.start);
-    first.min(local.local_start).max(local.log_start)
+    let first = first.min(local.local_start).min(remote.deleted_below());
+    ExpiredBelow(first.max(local.log_start))
 }

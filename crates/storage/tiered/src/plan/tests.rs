@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::SegmentMetadata;
+use crate::catalog::MetadataRecord;
 use crate::catalog::testing::{log_in, log_of, segment, shard_of, step};
 
 fn local(log_start: i64, local_start: i64, log_end: i64, starts: &[(i32, i64)]) -> LocalLog {
@@ -30,7 +31,7 @@ fn hundreds(count: i64) -> Vec<SegmentMetadata> {
 
 fn starts(expiry: &Expiry<'_>) -> (i64, Vec<i64>) {
     let starts = expiry.segments.iter().map(|entry| entry.start.0);
-    (expiry.log_start.0, starts.collect())
+    (expiry.log_start.0.0, starts.collect())
 }
 
 fn unneeded(remote: &RemoteLog, local: &LocalLog) -> Vec<i64> {
@@ -80,13 +81,86 @@ fn retention_counts_both_tiers_and_overlaps_once() {
 }
 
 #[test]
-fn a_new_leader_starts_at_the_first_offset_that_it_can_serve() {
-    let remote = log_of(&hundreds(4)[2..]);
-    let first =
-        |remote, local_start| first_available(remote, &local(0, local_start, 500, &[(0, 0)]));
-    assert_eq!(first(&remote, 400), Offset(200));
-    assert_eq!(first(&remote, 150), Offset(150));
-    assert_eq!(first(&log_of(&[]), 400), Offset(400));
+fn the_log_start_passes_deleted_segments_but_not_unknown_ones() {
+    let segments = hundreds(4);
+    let mut shard = shard_of(&segments);
+    for state in [SegmentState::DeleteStarted, SegmentState::DeleteFinished] {
+        segments[..2]
+            .iter()
+            .for_each(|it| shard.apply(&step(it, state)));
+    }
+    let log = |local_start| local(0, local_start, 500, &[(0, 0)]);
+    let start = |remote: &RemoteLog, local_start| after_deletions(remote, &log(local_start)).0.0;
+    assert_eq!(start(&log_in(&shard), 400), 200);
+    assert_eq!(start(&log_in(&shard), 150), 150);
+    assert_eq!(start(&log_of(&[]), 400), 0);
+    let partial = log_of(&segments[2..]);
+    assert_eq!(start(&partial, 400), 0);
+    let retention = Retention {
+        ms: Some(1),
+        bytes: Some(1),
+    };
+    let expiry = expire(&partial, &log(400), 0, retention, Timestamp(1000));
+    assert_eq!(starts(&expiry), (0, vec![]));
+}
+
+#[test]
+fn a_segment_with_a_future_timestamp_expires_by_the_time_of_its_upload() {
+    let mut segments = hundreds(2);
+    segments[0].max_timestamp = Timestamp(i64::MAX);
+    let (remote, log) = (log_of(&segments), local(0, 200, 250, &[(0, 0)]));
+    let apply = |ms| {
+        let retention = Retention {
+            ms: Some(ms),
+            bytes: None,
+        };
+        starts(&expire(&remote, &log, 0, retention, Timestamp(1005))).0
+    };
+    assert_eq!([apply(1001), apply(1000), apply(1)], [0, 100, 200]);
+}
+
+#[test]
+fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
+    // The records from 120 to 309 were compacted before the second replica copied the log.
+    let histories: [&[(i32, i64)]; 2] = [&[(0, 0), (1, 120), (2, 290)], &[(0, 0), (2, 310)]];
+    for (uploader, reader) in [(0, 1), (1, 0)] {
+        let (mut segments, own) = (hundreds(4), local(0, 0, 450, histories[uploader]));
+        for it in &mut segments {
+            it.epochs = segment_epochs(&own.epochs, it.start_offset, it.end_offset + 1);
+        }
+        let (remote, log) = (log_of(&segments), local(0, 0, 450, histories[reader]));
+        assert_eq!(highest_remote(&remote, &log), Some(Offset(399)));
+        assert_eq!(
+            remote.first_unknown(&log.epochs, Offset(0)..Offset(450)),
+            Some(Offset(400))
+        );
+        assert_eq!(
+            unneeded(&remote, &local(150, 400, 450, histories[reader])),
+            [0]
+        );
+    }
+}
+
+#[test]
+fn a_piece_ends_where_its_segment_diverges_from_the_log() {
+    let end = |own: &[(i32, i64)], theirs: &[(i32, i64)]| {
+        let (remote, log) = (
+            log_of(&[segment(1, 100, 199, theirs)]),
+            local(0, 0, 400, own),
+        );
+        remote
+            .piece_at(&log.epochs, Offset(110))
+            .map(|(_, end)| end.0)
+    };
+    assert_eq!(
+        end(&[(0, 0), (1, 150), (2, 300)], &[(0, 100), (1, 150)]),
+        Some(200)
+    );
+    assert_eq!(end(&[(0, 0), (2, 130)], &[(0, 100)]), Some(130));
+    assert_eq!(end(&[(0, 0), (2, 160)], &[(0, 100), (1, 150)]), Some(150));
+    assert_eq!(end(&[(0, 0), (2, 105)], &[(0, 100)]), None);
+    // The first records of this segment have an old message format.
+    assert_eq!(end(&[(1, 0)], &[(1, 150)]), Some(200));
 }
 
 #[test]
@@ -169,7 +243,11 @@ fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
             let end = (start + len).min(199);
             let of = local(0, 0, 200, if history == 0 { &OTHER } else { &OWN });
             let mut new = segment(id, start, end, &[]);
+            new.broker.0 = i32::from(history == 0);
             new.epochs = segment_epochs(&of.epochs, Offset(start), Offset(end + 1));
+            let step = |of: &SegmentMetadata, to| {
+                MetadataRecord::transition(of, to, of.broker, Timestamp(5))
+            };
             shard.apply(&step(&new, SegmentState::CopyStarted));
             match state {
                 0 => {}
@@ -191,6 +269,8 @@ proptest! {
         let expected = (from..).find(|offset| !is_uploaded(offset)).unwrap() - 1;
         let highest = highest_remote(&remote, &local(0, from, 200, &OWN));
         prop_assert_eq!(highest.map_or(from - 1, |highest| highest.0), expected);
+        let epochs = local(0, from, 200, &OWN).epochs;
+        prop_assert_eq!(remote.first_unknown(&epochs, Offset(from)..Offset(expected + 1)), None);
     }
 
     #[test]
@@ -202,7 +282,7 @@ proptest! {
     ) {
         let log = local(log_start, log_start, 200, &OWN);
         let expiry = expire(&remote, &log, 0, Retention { ms, bytes }, Timestamp(200));
-        let from = expiry.log_start.0;
+        let from = expiry.log_start.0.0;
         let is_uploaded = |offset: &i64| valid.iter().any(|(_, start, end)| (start..=end).contains(&offset));
         prop_assert!((log_start..from).all(|offset| is_uploaded(&offset)));
         if from > log_start && ms.is_none_or(|ms| 200 - (from - 1) < ms) {

@@ -2,23 +2,26 @@
 //!
 //! Records are cached in extents of any length. An extent that a reader still needs has a lease and is not evicted, so
 //! no byte is downloaded twice. If leases fill the cache, new downloads wait in line until readers have consumed them.
-//! Leases expire, so a reader that has gone away delays others only briefly.
+//! An idle lease ends as soon as a download needs its memory, so a slow reader does not stall the others.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{Instant, TopicIdPartition, Uuid};
 
 use super::download::{Job, Layout};
+use super::loans::{Loan, Loans};
 use super::waiting::Signal;
 use super::{CacheUsage, IndexKind, ReadLimits, RemoteError};
 use crate::SegmentMetadata;
 
 /// How long bytes that no reader has received are protected.
 const LEASE: Duration = Duration::from_secs(5);
+/// A lease that was not renewed for this long gives way to a download that a reader waits for.
+const IDLE_LEASE: Duration = Duration::from_millis(250);
 /// How long bytes that a reader has received are protected, in case its response was no longer needed.
 pub(super) const DELIVERED_LEASE: Duration = Duration::from_millis(100);
 /// How long unused records stay in the cache.
@@ -73,6 +76,8 @@ struct Entry {
     cost: usize,
     /// `None` until the download is complete.
     rank: Option<Rank>,
+    /// Set while responses hold these bytes.
+    loan: Weak<Loan>,
 }
 
 pub(super) struct Download {
@@ -107,6 +112,7 @@ pub(super) struct Cache {
     queue: VecDeque<Download>,
     has_timer: bool,
     effects: Effects,
+    pub loans: Arc<Loans>,
 }
 
 impl Cache {
@@ -124,6 +130,7 @@ impl Cache {
             queue: VecDeque::new(),
             has_timer: false,
             effects: Effects::default(),
+            loans: Loans::new(bytes_max / 2),
         }
     }
 
@@ -214,6 +221,7 @@ impl Cache {
             end: job.end(),
             cost: 0,
             rank: None,
+            loan: Weak::new(),
         };
         self.entries.insert(key, entry);
         self.queue.push_back(Download {
@@ -228,7 +236,7 @@ impl Cache {
 
     /// Starts a download that no reader waits for yet, if that leaves room for those that do.
     pub fn request_ahead(&mut self, job: Job) -> Option<Found> {
-        let needed = self.bytes[Class::Leased as usize] + self.reserved + job.cost();
+        let needed = self.unevictable() + job.cost();
         let has_room = needed <= self.bytes_max / 4 * 3
             && self.queue.is_empty()
             && self.downloads < self.limits.downloads_max.div_ceil(4) * 3;
@@ -291,6 +299,7 @@ impl Cache {
             end: extent.end,
             cost: tail.len() + ENTRY_BYTES,
             rank: None,
+            loan: Weak::new(),
         };
         self.shorten_lease(key, DELIVERED_LEASE);
         if !self.make_room(entry.cost) {
@@ -300,6 +309,31 @@ impl Cache {
         self.remove(key);
         self.entries.insert(key, entry);
         self.rank(key, Class::Leased, self.now + LEASE);
+    }
+
+    /// Lends a reader `bytes`, which start at `position`, if they are part of a cached extent. `may_pin` decides on an
+    /// extent that no response holds yet.
+    pub fn lend(
+        &mut self,
+        segment: SegmentKey,
+        position: u32,
+        bytes: &Bytes,
+        may_pin: bool,
+    ) -> Option<Bytes> {
+        let extent = self.extent_at(segment, position)?;
+        let entry = self
+            .entries
+            .get_mut(&(segment, Part::Records(extent.start)))?;
+        let Found::Ready(Value::Bytes(cached)) = &entry.found else {
+            return None;
+        };
+        if !cached.as_ptr_range().contains(&bytes.as_ptr()) {
+            return None;
+        }
+        let open = || may_pin.then(|| self.loans.open(cached.len()));
+        let loan = entry.loan.upgrade().or_else(open)?;
+        entry.loan = Arc::downgrade(&loan);
+        Some(loan.attach(bytes.clone()))
     }
 
     /// Removes the complete entries of a segment.
@@ -312,13 +346,31 @@ impl Cache {
     }
 
     fn used(&self) -> usize {
-        self.bytes.iter().sum::<usize>() + self.reserved
+        self.bytes.iter().sum::<usize>() + self.reserved + self.loans.charged()
+    }
+
+    fn unevictable(&self) -> usize {
+        self.bytes[Class::Leased as usize] + self.reserved + self.loans.charged()
+    }
+
+    /// Ends idle leases until `cost` fits, and returns whether it does.
+    fn reclaim(&mut self, cost: usize) -> bool {
+        // The short leases of delivered bytes end by themselves.
+        let from = (Class::Leased, self.now + DELIVERED_LEASE, u64::MAX);
+        let to = (Class::Leased, self.now + (LEASE - IDLE_LEASE), u64::MAX);
+        while !self.make_room(cost) {
+            let Some((_, key)) = self.ranks.range(from..to).next() else {
+                return false;
+            };
+            self.rank(*key, Class::Records, self.now);
+        }
+        true
     }
 
     fn admit(&mut self) {
         while self.downloads < self.limits.downloads_max
             && let Some(cost) = self.queue.front().map(|download| download.cost)
-            && (self.make_room(cost) || self.may_exceed(cost))
+            && (self.reclaim(cost) || self.may_exceed(cost))
         {
             self.reserved += cost;
             self.downloads += 1;
@@ -329,7 +381,7 @@ impl Cache {
     /// A chunk or an index that is too large for this cache is downloaded alone, because it could otherwise never be read.
     fn may_exceed(&mut self, cost: usize) -> bool {
         let quarter = self.bytes_max / 4;
-        let may = cost > 3 * quarter
+        let may = cost + self.loans.charged() > 3 * quarter
             && self.downloads == 0
             && self.bytes[Class::Leased as usize] <= quarter;
         while may && self.evict() {}
@@ -338,7 +390,7 @@ impl Cache {
 
     /// Evicts entries until `cost` fits. If it cannot fit, nothing is evicted.
     fn make_room(&mut self, cost: usize) -> bool {
-        if self.bytes[Class::Leased as usize] + self.reserved + cost > self.bytes_max {
+        if self.unevictable() + cost > self.bytes_max {
             return false;
         }
         while self.used() + cost > self.bytes_max && self.evict() {}
@@ -417,6 +469,9 @@ impl Cache {
         if let Some(rank) = entry.rank {
             self.ranks.remove(&rank);
             self.bytes[rank.0 as usize] -= entry.cost;
+        }
+        if let Some(loan) = entry.loan.upgrade() {
+            loan.mark_uncached();
         }
         self.effects.evicted.push(entry.found);
     }

@@ -14,7 +14,8 @@ use crate::store::{ObjectInfo, Store, lock};
 
 /// The broker key with the id of the cluster's marker.
 pub const MARKER_ID: &str = "remote.storage.marker.id";
-const MARKER_DIRECTORY: &str = "milena-store/";
+/// The directory of markers, below the key prefix.
+pub const MARKER_DIRECTORY: &str = "milena-store/";
 const MARKER_BYTES_MAX: u64 = 4096;
 /// Only the key matters. The text starts with the version of the format.
 const MARKER_TEXT: &str =
@@ -69,6 +70,16 @@ struct State {
 pub struct Gate(Mutex<State>);
 
 impl Gate {
+    /// Applies a broker's configuration.
+    pub fn configure(&self, config: &NodeConfig) {
+        self.set_access(Access::of(config));
+        // No store has a marker for an invalid id, so it is reported like a missing one.
+        let id = config
+            .text(MARKER_ID)
+            .map(|id| id.parse().unwrap_or_default());
+        self.set_identity(id.map_or(Identity::Unknown, Identity::Marker));
+    }
+
     pub fn set_access(&self, access: Access) {
         lock(&self.0).access = access;
     }

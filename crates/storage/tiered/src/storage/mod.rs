@@ -8,6 +8,7 @@ mod blob;
 mod cache;
 mod download;
 mod gate;
+mod loans;
 mod objects;
 mod read;
 mod scan;
@@ -23,23 +24,23 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Instant, Offset, Timestamp, TopicIdPartition};
 use milena_log::{AbortedTxn, ClosedSegment, FoundOffset, TXN_ENTRY_BYTES, parse_txn_index};
 
+use crate::catalog::SegmentDeletion;
 pub use crate::objects::IndexKind;
 use crate::objects::{
     Invalid, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, Manifest, ObjectKeys, partition_directory,
 };
-use crate::store::{ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
+use crate::store::{BACKUP_DIRECTORY, ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
 use crate::{SegmentMetadata, StoreError};
 pub use blob::{BlobReader, BlobWriter};
 use cache::Cache;
-pub use gate::{Access, Gate, Identity, MARKER_ID};
+pub use gate::{Access, Gate, Identity, MARKER_DIRECTORY, MARKER_ID};
 pub use objects::{DeletionProof, Objects};
 pub use settings::{CompressionMode, ReadLimits, StorageSettings};
 use streams::Streams;
-use waiting::Semaphore;
 
 /// How many manifests a listing downloads at once.
 const LISTING_DOWNLOADS: usize = 16;
@@ -91,7 +92,7 @@ pub struct Listing {
 /// The use of the cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheUsage {
-    /// Includes the memory that is reserved for running downloads.
+    /// Includes the memory that is reserved for running downloads, and that unsent responses hold.
     pub bytes: usize,
     pub downloads: usize,
     pub downloads_max: usize,
@@ -110,7 +111,6 @@ struct Shared {
     settings: StorageSettings,
     cache: Mutex<Cache>,
     streams: Mutex<Streams>,
-    upload_slots: Semaphore,
     /// When the upload rate limit allows the next write.
     next_write: Mutex<Instant>,
 }
@@ -123,7 +123,6 @@ impl RemoteStorage {
     ) -> RemoteStorage {
         let masked = settings.masks_prefix.then(|| settings.key_prefix.clone());
         RemoteStorage(Arc::new(Shared {
-            upload_slots: Semaphore::new(upload::slots(&settings, &*store)),
             store: WatchedStore::new(store, runtime.clone(), masked),
             gate: Gate::default(),
             runtime,
@@ -170,8 +169,47 @@ impl RemoteStorage {
     }
 
     /// Deletes a segment's objects and the pieces of an interrupted upload. Missing objects are no error.
-    pub async fn delete(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
-        upload::delete(&self.0, segment).await
+    pub async fn delete(&self, proof: &SegmentDeletion) -> Result<(), RemoteError> {
+        upload::delete(&self.0, &proof.0).await
+    }
+
+    /// Whether all three objects of a segment exist. This bypasses the cache.
+    pub async fn has_objects(&self, segment: &SegmentMetadata) -> Result<bool, StoreError> {
+        let configured = ObjectKeys::new(self.key_prefix(), segment);
+        let keys = ObjectKeys::recorded(self.key_prefix(), segment).unwrap_or(configured.clone());
+        let exists = async |key: String| match self.0.store.get_range(&key, 0..1).await {
+            Err(StoreError::NotFound(_)) => Ok(false),
+            result => result.map(|_| true),
+        };
+        Ok(
+            (exists(configured.manifest()).await? || exists(keys.manifest()).await?)
+                && exists(keys.log()).await?
+                && exists(keys.indexes()).await?,
+        )
+    }
+
+    /// [`RemoteStorage::has_objects`] for each of many segments.
+    pub async fn find_objects(
+        &self,
+        segments: &[SegmentMetadata],
+    ) -> Result<Vec<bool>, StoreError> {
+        let checks: Vec<_> = segments.iter().map(|it| self.has_objects(it)).collect();
+        stream::iter(checks)
+            .buffered(LISTING_DOWNLOADS)
+            .try_collect()
+            .await
+    }
+
+    /// Closes the existing backups to the other users of a file system, as new ones are.
+    pub async fn protect_backups(&self) -> Result<(), StoreError> {
+        self.0.gate.check_writable()?;
+        let directory = format!("{}{BACKUP_DIRECTORY}", self.key_prefix());
+        self.0.store.protect(&directory).await
+    }
+
+    /// Whether unsent responses hold so much of the cache that only small reads are served.
+    pub fn is_short_of_memory(&self) -> bool {
+        lock(&self.0.cache).loans.room() == 0
     }
 
     /// Reads batches, and starts to read ahead. `next` is the segment that a sequential reader needs afterwards. The

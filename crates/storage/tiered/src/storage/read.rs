@@ -26,6 +26,8 @@ const AHEAD_BYTES_MAX: usize = 28 << 20;
 /// Read-ahead is at most this fraction of what the reader has consumed, so wherever the reader stops, less than a tenth
 /// was downloaded in vain.
 const AHEAD_DIVISOR: u64 = 11;
+/// The size of a read while unsent responses hold all the memory that they may.
+const SMALL_READ_BYTES: usize = 256 << 10;
 /// The bytes that a search for a timestamp reads at once.
 const SEARCH_BYTES: u32 = 64 << 10;
 
@@ -163,11 +165,20 @@ impl<'a> Read<'a> {
 
     /// Takes bytes from the cache, at least `needed` if it has them, and selects batches from them.
     fn step(&mut self, needed: usize) -> Result<Step, Invalid> {
+        if self.scan.range.at_least_one {
+            let room = lock(&self.shared.cache).loans.room().max(SMALL_READ_BYTES);
+            self.scan.range.bytes_max = room.min(self.scan.range.bytes_max as usize) as u32;
+        }
         let goal = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
+        // A single extent is shared instead of copied, which is worth a somewhat shorter response.
+        let enough = needed.max(self.response_bytes() / 4 * 3) + LOG_OVERHEAD_BYTES;
+        let is_shared = |parts: usize, length: usize| parts == 1 && length >= enough;
+        let held_parts = usize::from(!self.held.is_empty());
         let (key, mut position, mut length) = (self.key, self.held_end(), self.held.len());
         let mut extents = Vec::new();
         self.shared.with_cache(|cache| {
             while length < goal
+                && !is_shared(held_parts + extents.len(), length)
                 && let Some((start, Found::Ready(value))) = cache.extent(key, position)
             {
                 let bytes = value.into_bytes();
@@ -273,15 +284,36 @@ impl<'a> Read<'a> {
                 .min(DOWNLOAD_BYTES_MAX) as u32,
             window: window as u32,
         };
+        let batches = self.lend(&returned);
         self.shared.with_cache(|cache| {
             cache.release(key, returned.clone(), DELIVERED_LEASE);
             cache.split_tail(key, returned.end);
             ahead.start(cache, self.scan.segment, returned.end, next);
         });
         RemoteRecords {
-            batches: unpinned(self.held.slice(..returned.len()), self.pinned),
+            batches,
             next_offset: Some(offset),
         }
+    }
+
+    /// The held bytes that are returned. They count against the cache's limit until the reader drops them.
+    fn lend(&self, returned: &Range<u32>) -> Bytes {
+        let bytes = self.held.slice(..returned.len());
+        let mut cache = lock(&self.shared.cache);
+        let loans = cache.loans.clone();
+        let may_pin = bytes.len() >= self.pinned / 8 && self.pinned <= loans.room();
+        if let Some(shared) = cache.lend(self.key, returned.start, &bytes, may_pin) {
+            return shared;
+        }
+        drop(cache);
+        let (size, bytes) = if may_pin {
+            (self.pinned, bytes)
+        } else {
+            (bytes.len(), Bytes::copy_from_slice(&bytes))
+        };
+        let loan = loans.open(size);
+        loan.mark_uncached();
+        loan.attach(bytes)
     }
 }
 

@@ -10,6 +10,8 @@ use milena_disk::{Disk, FileSlice, Generation, OpenMode, SimDisk};
 use milena_log::EpochEntry;
 use milena_records::{BatchBuilder, Compression, NewRecord, batches};
 
+mod guards;
+
 use super::*;
 use crate::objects::{CustomField, KeyPairPem, KeyRing};
 use crate::store::{Operation, SimFaults, SimRuntime, SimStore};
@@ -273,7 +275,7 @@ fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
             std::slice::from_ref(&sample.segment)
         );
         rig.runtime
-            .run(rig.storage.delete(&sample.segment))
+            .run(rig.storage.delete(&SegmentDeletion(sample.segment.clone())))
             .unwrap();
         assert!(rig.store.objects().is_empty());
     }
@@ -548,7 +550,7 @@ fn an_interrupted_upload_is_deleted_completely() {
         }
         drop(upload);
         rig.runtime
-            .run(rig.storage.delete(&sample.segment))
+            .run(rig.storage.delete(&SegmentDeletion(sample.segment.clone())))
             .unwrap();
         assert!(rig.store.objects().is_empty() && rig.store.incomplete_uploads().is_empty());
     }
@@ -596,7 +598,7 @@ fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed
         sample.records
     );
     rig.runtime
-        .run(rig.storage.delete(&sample.segment))
+        .run(rig.storage.delete(&SegmentDeletion(sample.segment.clone())))
         .unwrap();
     assert!(rig.store.objects().is_empty());
 }

@@ -11,7 +11,7 @@ use milena_records::{BatchHeader, Compression, HEADER_BYTES, crc32c};
 
 use super::cache::segment_key;
 use super::verify::Verifier;
-use super::{CompressionMode, RemoteError, Shared, StorageSettings};
+use super::{CompressionMode, RemoteError, Shared};
 use crate::objects::{
     ChunkIndex, DataKey, IndexPlace, Manifest, ObjectKeys, SEAL_BYTES, WrappedKey, compress,
     custom_metadata,
@@ -19,21 +19,8 @@ use crate::objects::{
 use crate::store::{Store, Upload, lock};
 use crate::{SegmentMetadata, SegmentState, StoreError};
 
-/// The buffers of all uploads together. Further uploads wait.
-const BUFFER_BYTES_MAX: usize = 40 << 20;
 /// A segment that is neither compressed nor encrypted is read in pieces of this size.
 const PIECE_BYTES: u32 = 1 << 20;
-
-/// How many uploads fit into the memory for their buffers.
-pub(super) fn slots(settings: &StorageSettings, store: &dyn Store) -> usize {
-    let is_plain = settings.compression == CompressionMode::Never && settings.encryption.is_none();
-    let own = if is_plain {
-        PIECE_BYTES
-    } else {
-        PIECE_BYTES.max(2 * settings.chunk_bytes)
-    };
-    (BUFFER_BYTES_MAX / (own as usize + store.upload_buffer_bytes())).max(1)
-}
 
 pub(super) fn local(error: io::Error) -> RemoteError {
     RemoteError::Local(error.to_string())
@@ -49,7 +36,6 @@ pub(super) async fn upload(
     }
     // Without this, every retry would upload the whole segment before it fails.
     checked_custom_metadata(shared, segment, 0)?;
-    let _slot = shared.upload_slots.acquire().await;
     shared.permit_write().await?;
     let keys = ObjectKeys::new(&shared.settings.key_prefix, segment);
     let (key, encryption) = shared.new_data_key()?.unzip();
@@ -68,6 +54,7 @@ pub(super) async fn upload(
         }
     };
     upload.complete().await?;
+    check_not_truncated(&files.records)?;
     let (bytes, indexes) = encoder.join_indexes(&files);
     drop(files);
     shared.pace(bytes.len()).await;
@@ -85,6 +72,15 @@ pub(super) async fn upload(
     // The store may have been exchanged during the upload.
     shared.verify().await?;
     Ok(custom)
+}
+
+fn check_not_truncated(records: &FileSlice) -> Result<(), RemoteError> {
+    if records.still_valid() {
+        return Ok(());
+    }
+    Err(RemoteError::Local(
+        "the log was truncated during the upload".into(),
+    ))
 }
 
 fn checked_custom_metadata(
@@ -141,11 +137,7 @@ impl Encoder<'_> {
             piece.position += u64::from(position);
             let mut bytes = piece.read().map_err(local)?;
             // A truncation after the read cannot have changed these bytes.
-            if !records.still_valid() {
-                return Err(RemoteError::Local(
-                    "the log was truncated during the upload".into(),
-                ));
-            }
+            check_not_truncated(records)?;
             verifier.add(&bytes)?;
             if self.is_compressed {
                 bytes = compress(&bytes).map_err(local)?;
@@ -153,7 +145,11 @@ impl Encoder<'_> {
             let bytes = self.seal(bytes);
             sizes.push(bytes.len() as u32);
             self.shared.pace(bytes.len()).await;
-            upload.write(bytes.into()).await?;
+            if is_plain && records.length > PIECE_BYTES {
+                upload.write_from_file(bytes.into(), piece).await?;
+            } else {
+                upload.write(bytes.into()).await?;
+            }
         }
         verifier.finish()?;
         if self.is_compressed {
@@ -243,5 +239,6 @@ pub(super) async fn delete(
         }
     }
     shared.with_cache(|cache| cache.forget(segment_key(segment)));
-    Ok(())
+    // Deleting from the wrong store succeeds too.
+    Ok(shared.verify().await?)
 }

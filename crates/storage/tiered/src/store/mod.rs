@@ -12,10 +12,14 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use futures_util::future::BoxFuture;
 use milena_base::Now;
+use milena_disk::FileSlice;
 
 pub use sim_runtime::SimRuntime;
 pub use sim_store::{SimCounts, SimFaults, SimStore};
 pub use watched::{Failure, Operation, OperationCounts, StoreHealth, WatchedStore};
+
+/// The directory of backups, below the key prefix. Its objects contain secrets.
+pub const BACKUP_DIRECTORY: &str = "milena-backup/";
 
 /// Why a request to the object store failed. Messages never contain credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,9 +57,9 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Starts an object that is written in pieces. It is visible only once it is complete.
     fn start_upload<'a>(&'a self, key: &'a str) -> StoreResult<'a, Box<dyn Upload>>;
 
-    /// The most bytes that one [`Upload`] buffers.
-    fn upload_buffer_bytes(&self) -> usize {
-        0
+    /// Closes the existing objects below `directory` to the other users of a file system.
+    fn protect<'a>(&'a self, _directory: &'a str) -> StoreResult<'a, ()> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Reads a whole object, and fails if it is larger than `bytes_max`.
@@ -81,6 +85,12 @@ pub trait Store: fmt::Debug + Send + Sync {
 /// An object that is being written. It buffers a bounded number of bytes.
 pub trait Upload: Send {
     fn write(&mut self, bytes: Bytes) -> StoreResult<'_, ()>;
+
+    /// Writes `bytes`, which were read from `source`. The store may read them from there again instead of buffering
+    /// them. An upload uses either this or [`Upload::write`], and each source continues the previous one.
+    fn write_from_file(&mut self, bytes: Bytes, _source: FileSlice) -> StoreResult<'_, ()> {
+        self.write(bytes)
+    }
 
     fn complete(self: Box<Self>) -> StoreResult<'static, ()>;
 

@@ -18,6 +18,8 @@ pub struct SimFaults {
     pub is_down: bool,
     /// Every request is refused, as with wrong credentials.
     pub is_refusing: bool,
+    /// Requests reach another, empty bucket, like the mount point of a directory that is not mounted.
+    pub is_unmounted: bool,
     /// The duration of a request. It takes effect halfway.
     pub latency: Duration,
     /// The most that is randomly added to `latency`.
@@ -48,6 +50,8 @@ pub struct SimCounts {
 struct Bucket {
     objects: BTreeMap<String, Bytes>,
     uploads: BTreeMap<u64, (String, Vec<u8>)>,
+    /// The objects of the bucket that unmounted clients reach.
+    strays: BTreeMap<String, Bytes>,
     next_upload: u64,
     counts: SimCounts,
     prng: Prng,
@@ -67,6 +71,7 @@ impl SimStore {
         let bucket = Bucket {
             objects: BTreeMap::new(),
             uploads: BTreeMap::new(),
+            strays: BTreeMap::new(),
             next_upload: 0,
             counts: SimCounts::default(),
             prng: Prng::new(seed),
@@ -167,7 +172,14 @@ impl Bucket {
         if self.happens(faults.overloaded_percent) {
             return unavailable("status 503 (SlowDown)");
         }
+        let exchange = |bucket: &mut Bucket| {
+            if faults.is_unmounted {
+                std::mem::swap(&mut bucket.objects, &mut bucket.strays);
+            }
+        };
+        exchange(self);
         let result = effect(self);
+        exchange(self);
         if self.happens(faults.lost_response_percent) {
             return unavailable("the response was lost");
         }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use milena_base::Timestamp;
+use milena_disk::FileSlice;
 
 use super::{ObjectInfo, Runtime, Store, StoreError, StoreResult, Upload, lock};
 
@@ -184,8 +185,8 @@ impl Store for WatchedStore {
         })
     }
 
-    fn upload_buffer_bytes(&self) -> usize {
-        self.store.upload_buffer_bytes()
+    fn protect<'a>(&'a self, directory: &'a str) -> StoreResult<'a, ()> {
+        self.store.protect(directory)
     }
 
     fn get<'a>(&'a self, key: &'a str, bytes_max: u64) -> StoreResult<'a, Bytes> {
@@ -221,15 +222,24 @@ struct WatchedUpload {
     watch: Arc<Watch>,
 }
 
+impl Watch {
+    async fn write(&self, length: usize, call: StoreResult<'_, ()>) -> Result<(), StoreError> {
+        self.record_step(call.await)?;
+        self.add_bytes(Operation::Write, length);
+        Ok(())
+    }
+}
+
 impl Upload for WatchedUpload {
     fn write(&mut self, bytes: Bytes) -> StoreResult<'_, ()> {
-        Box::pin(async move {
-            let length = bytes.len();
-            let result = self.upload.write(bytes).await;
-            self.watch.record_step(result)?;
-            self.watch.add_bytes(Operation::Write, length);
-            Ok(())
-        })
+        Box::pin(self.watch.write(bytes.len(), self.upload.write(bytes)))
+    }
+
+    fn write_from_file(&mut self, bytes: Bytes, source: FileSlice) -> StoreResult<'_, ()> {
+        Box::pin(
+            self.watch
+                .write(bytes.len(), self.upload.write_from_file(bytes, source)),
+        )
     }
 
     fn complete(self: Box<Self>) -> StoreResult<'static, ()> {

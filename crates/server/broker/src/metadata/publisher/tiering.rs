@@ -17,13 +17,25 @@ impl Publisher {
         let moved = moved.map(|change| TopicIdPartition::new(change.topic_id, change.partition));
         let mut changed: Vec<TopicIdPartition> = moved.collect();
         let configs = || changes.configs.iter();
-        if configs().any(|resource| resource.kind == ConfigResource::BROKER) {
-            changed.extend(topics.iter().flat_map(|topic| partitions(topic)));
-        } else {
-            let named = configs().filter(|resource| resource.kind == ConfigResource::TOPIC);
-            let named = named.filter_map(|resource| topics.named(&resource.name));
-            changed.extend(named.flat_map(|topic| partitions(topic)));
+        let own = [
+            ConfigResource::default_broker(),
+            ConfigResource::broker(self.broker.view.node().0),
+        ];
+        if configs().any(|resource| own.contains(resource)) {
+            // Tiering is enabled for each topic, so the defaults of a broker concern only topics with such a key.
+            let is_remote = |topic: &Topic| {
+                let own = delta
+                    .image()
+                    .configs
+                    .get(&ConfigResource::topic(&topic.name));
+                own.keys().any(|key| key.starts_with("remote."))
+            };
+            let remote = topics.iter().filter(|topic| is_remote(topic));
+            changed.extend(remote.flat_map(|topic| partitions(topic)));
         }
+        let named = configs().filter(|resource| resource.kind == ConfigResource::TOPIC);
+        let named = named.filter_map(|resource| topics.named(&resource.name));
+        changed.extend(named.flat_map(|topic| partitions(topic)));
         if !changed.is_empty() || !changes.configs.is_empty() || !self.published_once {
             out.post(TieringEvent::Published(changed));
         }

@@ -11,6 +11,7 @@
 mod local;
 mod opening;
 mod peers;
+mod scattered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -113,6 +114,8 @@ pub(super) struct MetadataTopic {
     /// `None` until the topic exists.
     id: Option<Uuid>,
     readers: Vec<Reader>,
+    /// The combined logs of the partitions that have records outside their own shard.
+    scattered: BTreeMap<TopicIdPartition, RemoteLog>,
     calls: BTreeMap<u64, peers::Call>,
     last_tag: u64,
     /// The leaders with an outstanding fetch.
@@ -128,6 +131,7 @@ impl MetadataTopic {
             id: None,
             readers: (0..options.partitions).map(|_| Reader::default()).collect(),
             options,
+            scattered: BTreeMap::new(),
             calls: BTreeMap::new(),
             last_tag: 0,
             fetching: BTreeSet::new(),
@@ -147,14 +151,6 @@ impl MetadataTopic {
 
     pub fn index_of(&self, partition: TopicIdPartition) -> usize {
         partition_for(partition, self.readers.len())
-    }
-
-    pub fn shard_of(&self, partition: TopicIdPartition) -> &Shard {
-        &self.readers[self.index_of(partition)].shard
-    }
-
-    pub fn log(&self, partition: TopicIdPartition) -> Option<&RemoteLog> {
-        self.shard_of(partition).log(partition)
     }
 
     /// The partitions that have segments.
@@ -179,10 +175,17 @@ impl MetadataTopic {
         self.readers[index].reached
     }
 
-    /// Queues records of one partition. The result appears in [`Changes::writes`]. A failed write may still apply.
-    pub fn write(&mut self, partition: TopicIdPartition, job: Option<u64>, values: Vec<Bytes>) {
-        let index = self.index_of(partition);
-        self.readers[index].outgoing.push_back((job, values));
+    /// Whether every shard has been replayed up to its end once.
+    pub fn is_loaded(&self) -> bool {
+        self.is_open() && self.readers.iter().all(|reader| reader.reached > 0)
+    }
+
+    /// Queues records, each for its shard. The results appear in [`Changes::writes`]. A failed write may still apply.
+    pub fn write(&mut self, job: Option<u64>, values: Vec<(usize, Bytes)>) {
+        for values in values.chunk_by(|a, b| a.0 == b.0) {
+            let outgoing = &mut self.readers[values[0].0].outgoing;
+            outgoing.push_back((job, values.iter().map(|it| it.1.clone()).collect()));
+        }
     }
 
     /// The reason why the topic has been unreadable for a while, if it has.
@@ -324,7 +327,10 @@ impl MetadataTopic {
         let result =
             batches(bytes).try_for_each(|batch| reader.shard.replay(&batch?, &mut replayed));
         self.opening.unsaved_records += replayed.records;
-        self.changes.partitions.extend(replayed.changed);
+        for partition in replayed.changed {
+            self.gather(index, partition);
+            self.changes.partitions.insert(partition);
+        }
         if let Some((offset, error)) = replayed.skipped {
             warn!(
                 partition = index,
@@ -349,6 +355,7 @@ impl MetadataTopic {
         reader.shard = Shard::default();
         reader.shard.position.next = start;
         (reader.needs_start, reader.target) = (false, None);
+        self.gather_all();
     }
 }
 

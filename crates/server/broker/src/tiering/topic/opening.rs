@@ -56,11 +56,10 @@ impl MetadataTopic {
     pub fn follow_metadata(&mut self) -> bool {
         let image = self.broker.view.image();
         let topic = image.topics.named(TOPIC);
-        // With another count, records would be looked for in the wrong shards.
-        let topic = topic.filter(|topic| topic.partitions.len() == self.readers.len());
-        let is_replaced = self.id != topic.map(|topic| topic.id);
+        let count = topic.map_or(self.options.partitions, |topic| topic.partitions.len());
+        let is_replaced = self.id != topic.map(|topic| topic.id) || count != self.readers.len();
         if is_replaced {
-            self.open(topic.map(|topic| topic.id));
+            self.open(topic.map(|topic| topic.id), count);
         }
         for (index, reader) in (0..).zip(&mut self.readers) {
             let assigned = topic.and_then(|topic| topic.partitions.get(&index));
@@ -74,8 +73,15 @@ impl MetadataTopic {
         is_replaced
     }
 
-    fn open(&mut self, id: Option<Uuid>) {
+    fn open(&mut self, id: Option<Uuid>, count: usize) {
+        if count != self.options.partitions {
+            warn!(
+                "remote.log.metadata.topic.num.partitions has no effect, because {TOPIC} exists with {count} \
+                 partitions. Remote segments are looked up in all of them."
+            );
+        }
         self.id = id;
+        self.readers.resize_with(count.max(1), Reader::default);
         self.calls.clear();
         let me = self.broker.view.node();
         self.fetching.retain(|leader| *leader == me);
@@ -83,8 +89,11 @@ impl MetadataTopic {
         let mut shards = id.and_then(|id| self.load(id)).into_iter().flatten();
         self.readers.fill_with(|| Reader {
             shard: shards.next().unwrap_or_default(),
+            // This ticket shows when the shard is loaded.
+            taken: 1,
             ..Reader::default()
         });
+        self.gather_all();
     }
 
     /// Requests the topic if it does not exist and `is_needed` returns true.
@@ -106,12 +115,6 @@ impl MetadataTopic {
     fn request_creation(&self, now: Now, out: &mut Outbox) -> String {
         let (view, options) = (&self.broker.view, &self.options);
         let image = view.image();
-        if let Some(topic) = image.topics.named(TOPIC) {
-            let (found, expected) = (topic.partitions.len(), options.partitions);
-            return format!(
-                "it has {found} partitions, but remote.log.metadata.topic.num.partitions is {expected}"
-            );
-        }
         let (replication, min_isr) = options.replicas(view.layers().current(), &image);
         let brokers = image.cluster.brokers.values();
         let active = brokers.filter(|broker| broker.is_active()).count();

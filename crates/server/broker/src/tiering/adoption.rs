@@ -1,0 +1,163 @@
+//! Adopts a store before the first upload or backup, by recording the id of its marker in the cluster's configuration.
+//!
+//! If segments are recorded already, because an earlier version or Apache Kafka has uploaded them, the store must have
+//! one of them. Any other store is adopted only by `milena adopt-store`.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use milena_base::{Instant, Offset, Uuid};
+use milena_controller::ControllerAnswer;
+use milena_metadata::ConfigResource;
+use milena_protocol::IncrementalAlterConfigsRequest;
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_tiered::catalog::TOPIC;
+use milena_tiered::storage::{Access, Identity, MARKER_ID};
+use milena_tiered::{RemoteStorage, SegmentMetadata, StoreError};
+use tracing::info;
+
+use super::Manager;
+use crate::counts::tiering::Activity;
+use crate::events::ask::Then;
+use crate::events::mailbox::Post;
+use crate::events::reply::Outbox;
+use crate::events::task::RemoteTask;
+use crate::events::tiering::TieringEvent;
+
+/// Brokers take turns by rank, so that they rarely create a marker each.
+const TURN: Duration = Duration::from_millis(300);
+const TURNS_MAX: usize = 10;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The controller is usually faster, also during an election.
+const FAILURE_GRACE: Duration = Duration::from_secs(10);
+/// The number of recorded segments that one attempt looks for.
+const SAMPLES_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct Adoption {
+    needed_since: Option<Instant>,
+    refusal: Arc<Refusal>,
+}
+
+/// The controller's last reason for not recording the id.
+#[derive(Debug, Default)]
+struct Refusal(Mutex<Option<String>>);
+
+impl Then for Refusal {
+    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
+        if let ControllerAnswer::IncrementalAlterConfigs(body) = answer
+            && let Some(result) = body.responses.first().filter(|it| it.error_code != 0)
+        {
+            let code = format!("error code {}", result.error_code);
+            let message = result.error_message.as_deref().map_or(code, str::to_owned);
+            *self.0.lock().expect("no panic while held") = Some(message);
+        }
+    }
+}
+
+impl Manager {
+    /// Starts an attempt if the cluster is about to write to its store. Returns the time of the next one otherwise.
+    pub(super) fn start_adoption(&mut self, now: Instant, out: &mut Outbox) -> Option<Instant> {
+        let layers = self.broker.view.layers();
+        let config = layers.current();
+        let has_backups = config.long("remote.storage.backup.interval.ms") >= 0;
+        if Access::of(config) == Access::ReadOnly || (self.tracked.is_empty() && !has_backups) {
+            self.store.adoption.needed_since = None;
+            return Some(Instant::ZERO);
+        }
+        let image = self.broker.view.image();
+        let me = self.broker.view.node().0;
+        let brokers = image.cluster.brokers.values();
+        let rank = brokers.filter(|it| it.is_active() && it.id < me).count();
+        let since = *self.store.adoption.needed_since.get_or_insert(now);
+        let turn = since + TURN * rank.min(TURNS_MAX) as u32;
+        if now < turn {
+            return Some(turn);
+        }
+        let samples = self.sample_recorded();
+        if samples.is_empty() && image.topics.id(TOPIC).is_some() && !self.topic.is_loaded() {
+            return Some(Instant::ZERO);
+        }
+        let storage = self.storage.clone();
+        out.post(Post::Remote(RemoteTask(Box::pin(async move {
+            TieringEvent::Marked(mark(&storage, &samples).await).into()
+        }))));
+        None
+    }
+
+    /// The newest finished segment of some partitions. Retention deletes those last.
+    fn sample_recorded(&mut self) -> Vec<SegmentMetadata> {
+        let mut ids = Vec::from_iter(self.topic.partitions());
+        self.prng.shuffle(&mut ids);
+        let logs = ids.into_iter().filter_map(|id| self.topic.log(id));
+        let newest = logs.filter_map(|log| {
+            let finished = log.entries(Offset::ZERO).filter(|it| it.is_finished());
+            Some(log.metadata(finished.last()?))
+        });
+        newest.take(SAMPLES_MAX).collect()
+    }
+
+    pub(super) fn on_marked(
+        &mut self,
+        result: Result<Uuid, StoreError>,
+        now: Instant,
+        out: &mut Outbox,
+    ) {
+        if self.storage.gate().identity() != Identity::Unknown {
+            return self.store.finish(now);
+        }
+        let id = match result {
+            Ok(id) => id,
+            Err(error) => return self.on_store_failure(&error, now),
+        };
+        self.store.finish(now + RETRY_INTERVAL);
+        let adoption = &self.store.adoption;
+        let refusal = adoption.refusal.clone();
+        if adoption
+            .needed_since
+            .is_some_and(|since| now.since(since) >= FAILURE_GRACE)
+            && let Some(reason) = refusal.0.lock().expect("no panic while held").take()
+        {
+            let error = format!(
+                "the controller has not recorded {MARKER_ID} ({reason}); run milena adopt-store"
+            );
+            self.health.failed(Activity::VerifyStore, &error, now);
+        } else {
+            info!(marker = %id, "Adopting the remote store.");
+        }
+        self.broker
+            .view
+            .ask_controller(recording_of(id), Some(refusal), out);
+    }
+}
+
+async fn mark(storage: &RemoteStorage, recorded: &[SegmentMetadata]) -> Result<Uuid, StoreError> {
+    for segment in recorded {
+        if storage.has_objects(segment).await? {
+            return storage.mark().await;
+        }
+    }
+    if recorded.is_empty() {
+        return storage.mark().await;
+    }
+    Err(StoreError::Refused(format!(
+        "the store lacks the segments that {TOPIC} records, so it is not the cluster's store. Mount its directory or \
+         correct its URL. If the segments are lost, run milena adopt-store"
+    )))
+}
+
+fn recording_of(id: Uuid) -> IncrementalAlterConfigsRequest {
+    let config = AlterableConfig {
+        name: MARKER_ID.into(),
+        value: Some(id.to_string().into()),
+        ..AlterableConfig::default()
+    };
+    IncrementalAlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: ConfigResource::BROKER,
+            configs: vec![config],
+            ..AlterConfigsResource::default()
+        }],
+        validate_only: false,
+    }
+}

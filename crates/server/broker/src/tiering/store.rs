@@ -1,0 +1,204 @@
+//! Checks periodically that the store has the cluster's marker, and samples the objects of recorded segments.
+//!
+//! The check also separates an outage of the store, which pauses all jobs, from the failure of one partition.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+use milena_base::{Instant, Offset, TopicIdPartition, reached};
+use milena_tiered::storage::Identity;
+use milena_tiered::{SegmentId, SegmentMetadata, StoreError};
+
+use super::Manager;
+use super::adoption::Adoption;
+use super::options::Backoff;
+use super::tracking::Mode;
+use crate::counts::tiering::Activity;
+use crate::events::mailbox::Post;
+use crate::events::reply::Outbox;
+use crate::events::task::RemoteTask;
+use crate::events::tiering::TieringEvent;
+
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The number of segments without objects that are remembered and checked again.
+const MISSING_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct StoreCheck {
+    pub adoption: Adoption,
+    /// When the next check starts.
+    pub due: Instant,
+    is_running: bool,
+    backoff: Backoff,
+    /// The identity of the store, and whether it was verified, when the partitions were last inspected.
+    seen: (Identity, bool),
+    /// The partition that was sampled last.
+    sampled: Option<TopicIdPartition>,
+    missing: BTreeMap<SegmentId, SegmentMetadata>,
+}
+
+impl StoreCheck {
+    /// Whether the last check has succeeded.
+    pub fn is_available(&self) -> bool {
+        self.backoff.failures == 0
+    }
+
+    /// Checks the store at once, because a job has failed.
+    pub fn suspect(&mut self) {
+        if self.is_available() {
+            self.due = Instant::ZERO;
+        }
+    }
+
+    pub fn finish(&mut self, next: Instant) {
+        (self.is_running, self.due) = (false, next);
+    }
+}
+
+impl Manager {
+    /// Whether a partition may delete the local copies of its uploaded segments from `local_start` on.
+    pub(super) fn trusts_uploads(&self, id: TopicIdPartition, local_start: Offset) -> bool {
+        let gate = self.storage.gate();
+        // A read-only cluster cannot adopt a store.
+        let is_unmarked = !self.options.may_upload && gate.identity() == Identity::Unknown;
+        let mut missing = self.store.missing.values();
+        (gate.is_verified() || is_unmarked)
+            && !missing.any(|it| it.id.partition == id && it.end_offset >= local_start)
+    }
+
+    pub(super) fn check_store(&mut self, now: Instant, out: &mut Outbox) {
+        let gate = self.storage.gate();
+        let seen = (gate.identity(), gate.is_verified());
+        let earlier = mem::replace(&mut self.store.seen, seen);
+        if earlier.0 != seen.0 || (earlier.1 && !seen.1 && self.store.is_available()) {
+            self.store.due = now;
+        }
+        if earlier != seen {
+            for id in Vec::from_iter(self.tracked.keys().copied()) {
+                self.inspect_by(id, now);
+            }
+        }
+        if self.store.is_running || now < self.store.due {
+            return;
+        }
+        if seen.0 != Identity::Unknown {
+            self.start_verification(out);
+        } else if let Some(next) = self.start_adoption(now, out) {
+            self.store.due = next;
+            return;
+        }
+        self.store.is_running = true;
+    }
+
+    fn start_verification(&mut self, out: &mut Outbox) {
+        let mut samples = Vec::from_iter(self.store.missing.values().cloned());
+        samples.extend(self.counts().suspect.take());
+        samples.extend(self.next_sample());
+        let storage = self.storage.clone();
+        out.post(Post::Remote(RemoteTask(Box::pin(async move {
+            let (result, mut segments) = (storage.verify().await, Vec::new());
+            for segment in samples.into_iter().filter(|_| result.is_ok()) {
+                // The store's own health reports a failed request.
+                if let Ok(exists) = storage.has_objects(&segment).await {
+                    segments.push((segment, exists));
+                }
+            }
+            TieringEvent::Verified { result, segments }.into()
+        }))));
+    }
+
+    /// A random finished segment of the next partition that this broker leads.
+    fn next_sample(&mut self) -> Option<SegmentMetadata> {
+        let after = self.store.sampled.map_or(Unbounded, Excluded);
+        let order = self.tracked.range((after, Unbounded)).chain(&self.tracked);
+        let led = order.filter(|(_, tracked)| matches!(tracked.mode, Mode::Leader(_)));
+        let mut logs = led.filter_map(|(id, _)| self.topic.log(*id));
+        let log = logs.find(|log| !log.is_empty())?;
+        self.store.sampled = Some(log.partition());
+        let index = self.prng.below(log.len() as u64) as usize;
+        let entry = log.entries(Offset::ZERO).nth(index);
+        entry
+            .filter(|it| it.is_finished())
+            .map(|it| log.metadata(it))
+    }
+
+    pub(super) fn on_verified(
+        &mut self,
+        result: Result<(), StoreError>,
+        segments: Vec<(SegmentMetadata, bool)>,
+        now: Instant,
+    ) {
+        if let Err(error) = result {
+            return self.on_store_failure(&error, now);
+        }
+        if mem::take(&mut self.store.backoff).failures > 0 {
+            for activity in [Activity::Upload, Activity::Delete] {
+                self.health.succeeded_for(activity, None, now);
+            }
+        }
+        self.health.succeeded(Activity::VerifyStore, now);
+        // The id may have changed during the check.
+        let wait = if self.storage.gate().is_verified() {
+            self.options.interval.max(INTERVAL_MIN)
+        } else {
+            Duration::ZERO
+        };
+        self.store.finish(now + wait);
+        self.report_missing(segments, now);
+    }
+
+    pub(super) fn on_store_failure(&mut self, error: &StoreError, now: Instant) {
+        reached("the store fails its check");
+        self.store
+            .backoff
+            .fail(self.options.retry, &mut self.prng, now);
+        self.store.finish(self.store.backoff.until);
+        let error = error.to_string();
+        self.health.failed(Activity::VerifyStore, &error, now);
+        for (activity, pool) in [
+            (Activity::Upload, &self.uploads),
+            (Activity::Delete, &self.deletions),
+        ] {
+            if !pool.is_empty() {
+                self.health.failed_for(activity, None, &error, now);
+            }
+        }
+    }
+
+    fn report_missing(&mut self, checked: Vec<(SegmentMetadata, bool)>, now: Instant) {
+        let mut missing = mem::take(&mut self.store.missing);
+        for (segment, exists) in checked {
+            if exists {
+                missing.remove(&segment.id);
+            } else if missing.len() < MISSING_MAX {
+                missing.insert(segment.id.clone(), segment);
+            }
+        }
+        missing.retain(|_, segment| self.is_needed(segment));
+        match missing.values().next() {
+            Some(segment) => {
+                let (id, start, end) = (&segment.id, segment.start_offset, segment.end_offset);
+                let error = format!(
+                    "{}-{}: objects of the segment {} with offsets {start} to {end} are missing from the store",
+                    id.topic, id.partition.partition, id.id
+                );
+                self.health
+                    .failed_for(Activity::FindSegments, None, &error, now);
+            }
+            None => self.health.succeeded_for(Activity::FindSegments, None, now),
+        }
+        self.store.missing = missing;
+    }
+
+    /// Whether a segment is still finished, and has records of a log on this broker.
+    fn is_needed(&self, segment: &SegmentMetadata) -> bool {
+        let id = segment.id.partition;
+        let log = self.topic.log(id);
+        let entry = log.and_then(|log| log.get(segment.start_offset, segment.id.id));
+        let hosted = self.broker.partitions.hosted_open(id);
+        entry.is_some_and(|entry| entry.is_finished())
+            && hosted.is_some_and(|it| it.partition.reader().log_start() <= segment.end_offset)
+    }
+}

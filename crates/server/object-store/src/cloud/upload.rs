@@ -1,0 +1,189 @@
+//! Writes an object in parts. An object that fits into one part is written with a single request.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use md5::{Digest, Md5};
+use milena_disk::FileSlice;
+use milena_tiered::store::{StoreError, StoreResult, Upload};
+use object_store::multipart::PartId;
+use object_store::path::Path;
+use object_store::{PutMultipartOptions, PutOptions, PutPayload};
+
+use super::streamed::Streamed;
+use super::{Bucket, Client};
+
+/// The largest part that is held in memory, because it cannot be read from a file.
+pub(crate) const BUFFERED_PART_BYTES_MAX: usize = 8 << 20;
+
+pub(super) struct CloudUpload {
+    bucket: Arc<Bucket>,
+    path: Path,
+    /// The next part is either in the buffer or in a file.
+    buffer: Vec<u8>,
+    in_file: Option<(FileSlice, Md5)>,
+    id: Option<String>,
+    parts: Vec<PartId>,
+}
+
+enum Part {
+    Buffered(Bytes),
+    Streamed(Streamed),
+}
+
+impl Bucket {
+    /// Sends a request whose body is `part`.
+    async fn send<'a, T, F>(
+        &'a self,
+        path: &Path,
+        part: &Part,
+        request: impl Fn(&'a dyn Client, PutPayload) -> F,
+    ) -> Result<T, StoreError>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let key = path.as_ref();
+        match part {
+            Part::Buffered(bytes) => {
+                self.call(key, || request(&*self.client, bytes.clone().into()))
+                    .await
+            }
+            Part::Streamed(streamed) => {
+                let client = self.streaming.as_deref().unwrap_or(&*self.client);
+                let call = self.call(key, || request(client, streamed.placeholder()));
+                streamed.clone().during(call).await
+            }
+        }
+    }
+}
+
+impl CloudUpload {
+    pub fn new(bucket: Arc<Bucket>, path: Path) -> CloudUpload {
+        CloudUpload {
+            bucket,
+            path,
+            buffer: Vec::new(),
+            in_file: None,
+            id: None,
+            parts: Vec::new(),
+        }
+    }
+
+    fn take_part(&mut self) -> Part {
+        match self.in_file.take() {
+            Some((slice, md5)) => Part::Streamed(Streamed {
+                slice,
+                md5: self.bucket.sends_md5.then(|| md5.finalize().into()),
+            }),
+            None => Part::Buffered(std::mem::take(&mut self.buffer).into()),
+        }
+    }
+
+    async fn send_part(&mut self) -> Result<(), StoreError> {
+        let part = self.take_part();
+        let (bucket, path) = (&*self.bucket, &self.path);
+        let id = match &self.id {
+            Some(id) => id.clone(),
+            None => {
+                let options = PutMultipartOptions::from(bucket.attributes.clone());
+                let request = || bucket.client.create_multipart_opts(path, options.clone());
+                bucket.call(path.as_ref(), request).await?
+            }
+        };
+        self.id = Some(id.clone());
+        let (id, number) = (&id, self.parts.len());
+        let sent = bucket.send(path, &part, |client, body| {
+            client.put_part(path, id, number, body)
+        });
+        let sent = sent.await?;
+        self.parts.push(sent);
+        if let Part::Buffered(bytes) = part {
+            // Reusing the buffer avoids page faults and fragmentation.
+            self.buffer = bytes.try_into_mut().map(Vec::from).unwrap_or_default();
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<(), StoreError> {
+        let Some(id) = self.id.clone() else {
+            let part = self.take_part();
+            let (bucket, path) = (&*self.bucket, &self.path);
+            let options = || PutOptions::from(bucket.attributes.clone());
+            let sent = bucket.send(path, &part, |client, body| {
+                client.put_opts(path, body, options())
+            });
+            return sent.await.map(drop);
+        };
+        self.send_part().await?;
+        let (bucket, path) = (&*self.bucket, &self.path);
+        let request = || {
+            bucket
+                .client
+                .complete_multipart(path, &id, self.parts.clone())
+        };
+        bucket.call(path.as_ref(), request).await.map(drop)
+    }
+}
+
+impl Upload for CloudUpload {
+    fn write(&mut self, mut bytes: Bytes) -> StoreResult<'_, ()> {
+        Box::pin(async move {
+            let part_bytes = self.bucket.part_bytes.min(BUFFERED_PART_BYTES_MAX);
+            while !bytes.is_empty() {
+                if self.buffer.len() == part_bytes {
+                    self.send_part().await?;
+                }
+                let room = part_bytes - self.buffer.len();
+                self.buffer.reserve_exact(room);
+                self.buffer
+                    .extend_from_slice(&bytes.split_to(room.min(bytes.len())));
+            }
+            Ok(())
+        })
+    }
+
+    fn write_from_file(&mut self, mut bytes: Bytes, mut source: FileSlice) -> StoreResult<'_, ()> {
+        if self.bucket.streaming.is_none() {
+            return self.write(bytes);
+        }
+        Box::pin(async move {
+            let part_bytes = self.bucket.part_bytes;
+            let is_full = |(part, _): &(FileSlice, Md5)| part.length as usize == part_bytes;
+            while !bytes.is_empty() {
+                if self.in_file.as_ref().is_some_and(is_full) {
+                    self.send_part().await?;
+                }
+                let (part, md5) = self
+                    .in_file
+                    .get_or_insert_with(|| (source.head(0), Md5::new()));
+                let added = bytes.split_to(bytes.len().min(part_bytes - part.length as usize));
+                if self.bucket.sends_md5 {
+                    md5.update(&added);
+                }
+                part.length += added.len() as u32;
+                source.position += added.len() as u64;
+            }
+            Ok(())
+        })
+    }
+
+    fn complete(mut self: Box<Self>) -> StoreResult<'static, ()> {
+        Box::pin(async move {
+            let result = self.finish().await;
+            if result.is_err() {
+                drop(self.abort().await);
+            }
+            result
+        })
+    }
+
+    fn abort(self: Box<Self>) -> StoreResult<'static, ()> {
+        Box::pin(async move {
+            match &self.id {
+                Some(id) => self.bucket.abort(self.path.as_ref(), id).await,
+                None => Ok(()),
+            }
+        })
+    }
+}
