@@ -136,7 +136,7 @@ impl Cache {
 
     pub fn usage(&self) -> CacheUsage {
         CacheUsage {
-            bytes: self.used(),
+            bytes: self.bytes.iter().sum::<usize>() + self.reserved,
             downloads: self.downloads,
             downloads_max: self.limits.downloads_max,
             queued: self.queue.len(),
@@ -153,6 +153,8 @@ impl Cache {
 
     /// Starts the downloads that have room. Call this last.
     pub fn end(&mut self) -> Effects {
+        // New loans displace cached entries.
+        self.make_room(0);
         self.admit();
         let is_blocked = !self.queue.is_empty() && self.downloads < self.limits.downloads_max;
         self.effects.needs_timer = is_blocked && !self.has_timer;
@@ -346,7 +348,7 @@ impl Cache {
     }
 
     fn used(&self) -> usize {
-        self.bytes.iter().sum::<usize>() + self.reserved + self.loans.charged()
+        self.usage().bytes + self.loans.charged()
     }
 
     fn unevictable(&self) -> usize {

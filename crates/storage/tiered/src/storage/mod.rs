@@ -92,7 +92,7 @@ pub struct Listing {
 /// The use of the cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheUsage {
-    /// Includes the memory that is reserved for running downloads, and that unsent responses hold.
+    /// Includes the memory that is reserved for running downloads.
     pub bytes: usize,
     pub downloads: usize,
     pub downloads_max: usize,
