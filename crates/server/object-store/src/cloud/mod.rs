@@ -24,7 +24,6 @@ use crate::runtime::random;
 use crate::settings::{CloudSettings, Provider};
 use http::{BodyLimit, Failure, Http};
 use incomplete::Incomplete;
-pub(crate) use upload::BUFFERED_PART_BYTES_MAX;
 use upload::CloudUpload;
 
 const ATTEMPTS_MAX: u32 = 5;

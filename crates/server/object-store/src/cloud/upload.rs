@@ -12,9 +12,7 @@ use object_store::{PutMultipartOptions, PutOptions, PutPayload};
 
 use super::streamed::Streamed;
 use super::{Bucket, Client};
-
-/// The largest part that is held in memory, because it cannot be read from a file.
-pub(crate) const BUFFERED_PART_BYTES_MAX: usize = 8 << 20;
+use crate::settings::BUFFERED_PART_BYTES_MAX;
 
 pub(super) struct CloudUpload {
     bucket: Arc<Bucket>,

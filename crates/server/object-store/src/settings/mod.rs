@@ -13,7 +13,6 @@ use milena_tiered::StorageSettings;
 use milena_tiered::storage::{CompressionMode, ReadLimits};
 
 use crate::OpenError;
-use crate::cloud::BUFFERED_PART_BYTES_MAX;
 use keys::Keys;
 
 const URL: &str = "remote.storage.url";
@@ -29,6 +28,8 @@ const PART_SIZE_KEYS: [&str; 5] = [
     "upload.chunk.size",
     "upload.block.size",
 ];
+/// The largest part that is held in memory, because it cannot be read from a file.
+pub(crate) const BUFFERED_PART_BYTES_MAX: usize = 8 << 20;
 /// S3 and GCS require at least 5 MiB.
 const PART_BYTES: std::ops::RangeInclusive<u64> = 5 << 20..=1 << 30;
 const MILLIS: std::ops::RangeInclusive<u64> = 1..=86_400_000;
