@@ -359,7 +359,9 @@ impl Manager {
         };
         self.led(id, epoch)?;
         let first = plan::after_deletions(&remote, &local);
-        if first.log_start() > local.log_start && self.raise_log_start(&hosted, first, out) {
+        // A leader that has not yet seen the deletion of its topic must not take that for retention.
+        let has_expired = first.log_start() > local.log_start && !self.topic.is_deleted(id);
+        if has_expired && self.raise_log_start(&hosted, first, out) {
             reached("a leader raises the log start to its first remote segment");
             local = hosted.partition.with_log(|log| local_log(&hosted, log))?;
         }
