@@ -81,6 +81,8 @@ pub enum Plant {
     UncheckedRemoteRead,
     /// A follower that starts from remote storage does not install the producer snapshot.
     RemoteStartWithoutState,
+    /// A broker writes to a store without looking for the cluster's marker in it.
+    UnverifiedStore,
 }
 
 impl Plant {
@@ -124,6 +126,7 @@ impl Plant {
         Plant::SweepUnknownTopic,
         Plant::UncheckedRemoteRead,
         Plant::RemoteStartWithoutState,
+        Plant::UnverifiedStore,
     ];
 
     /// The Kafka issue key, or a description if there is no issue.
@@ -167,6 +170,7 @@ impl Plant {
             Plant::SweepUnknownTopic => "sweep-unknown-topic",
             Plant::UncheckedRemoteRead => "unchecked-remote-read",
             Plant::RemoteStartWithoutState => "remote-start-without-state",
+            Plant::UnverifiedStore => "unverified-store",
         }
     }
 }

@@ -2,10 +2,14 @@
 //!
 //! A read finds its position in `streams` or in the offset index, takes bytes from `cache`, and verifies them in `scan`.
 //! `download` fills the cache. `upload` writes and deletes objects, and `blob` stores Milena's own backups.
+//! Every write and deletion passes `gate`.
 
 mod blob;
 mod cache;
 mod download;
+mod gate;
+mod loans;
+mod objects;
 mod read;
 mod scan;
 mod settings;
@@ -20,21 +24,23 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use milena_base::{Instant, Offset, Timestamp, TopicIdPartition};
 use milena_log::{AbortedTxn, ClosedSegment, FoundOffset, TXN_ENTRY_BYTES, parse_txn_index};
 
+use crate::catalog::SegmentDeletion;
 pub use crate::objects::IndexKind;
 use crate::objects::{
     Invalid, MANIFEST_BYTES_MAX, MANIFEST_SUFFIX, Manifest, ObjectKeys, partition_directory,
 };
-use crate::store::{ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
+use crate::store::{BACKUP_DIRECTORY, ObjectInfo, Runtime, Store, StoreHealth, WatchedStore, lock};
 use crate::{SegmentMetadata, StoreError};
 pub use blob::{BlobReader, BlobWriter};
 use cache::Cache;
+pub use gate::{Access, Gate, Identity, MARKER_DIRECTORY, MARKER_ID};
+pub use objects::{DeletionProof, Objects};
 pub use settings::{CompressionMode, ReadLimits, StorageSettings};
 use streams::Streams;
-use waiting::Semaphore;
 
 /// How many manifests a listing downloads at once.
 const LISTING_DOWNLOADS: usize = 16;
@@ -100,11 +106,11 @@ pub struct RemoteStorage(Arc<Shared>);
 
 struct Shared {
     store: WatchedStore,
+    gate: Gate,
     runtime: Arc<dyn Runtime>,
     settings: StorageSettings,
     cache: Mutex<Cache>,
     streams: Mutex<Streams>,
-    upload_slots: Semaphore,
     /// When the upload rate limit allows the next write.
     next_write: Mutex<Instant>,
 }
@@ -117,8 +123,8 @@ impl RemoteStorage {
     ) -> RemoteStorage {
         let masked = settings.masks_prefix.then(|| settings.key_prefix.clone());
         RemoteStorage(Arc::new(Shared {
-            upload_slots: Semaphore::new(upload::slots(&settings, &*store)),
             store: WatchedStore::new(store, runtime.clone(), masked),
+            gate: Gate::default(),
             runtime,
             cache: Mutex::new(Cache::new(settings.cache_bytes, settings.limits)),
             streams: Mutex::default(),
@@ -127,9 +133,8 @@ impl RemoteStorage {
         }))
     }
 
-    /// The bucket. Its keys are not relative to [`RemoteStorage::key_prefix`].
-    pub fn store(&self) -> &dyn Store {
-        &self.0.store
+    pub fn store(&self) -> Objects<'_> {
+        Objects(&self.0)
     }
 
     /// The start of all keys. It need not end with a slash.
@@ -164,8 +169,47 @@ impl RemoteStorage {
     }
 
     /// Deletes a segment's objects and the pieces of an interrupted upload. Missing objects are no error.
-    pub async fn delete(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
-        upload::delete(&self.0, segment).await
+    pub async fn delete(&self, proof: &SegmentDeletion) -> Result<(), RemoteError> {
+        upload::delete(&self.0, &proof.0).await
+    }
+
+    /// Whether all three objects of a segment exist. This bypasses the cache.
+    pub async fn has_objects(&self, segment: &SegmentMetadata) -> Result<bool, StoreError> {
+        let configured = ObjectKeys::new(self.key_prefix(), segment);
+        let keys = ObjectKeys::recorded(self.key_prefix(), segment).unwrap_or(configured.clone());
+        let exists = async |key: String| match self.0.store.get_range(&key, 0..1).await {
+            Err(StoreError::NotFound(_)) => Ok(false),
+            result => result.map(|_| true),
+        };
+        Ok(
+            (exists(configured.manifest()).await? || exists(keys.manifest()).await?)
+                && exists(keys.log()).await?
+                && exists(keys.indexes()).await?,
+        )
+    }
+
+    /// [`RemoteStorage::has_objects`] for each of many segments.
+    pub async fn find_objects(
+        &self,
+        segments: &[SegmentMetadata],
+    ) -> Result<Vec<bool>, StoreError> {
+        let checks: Vec<_> = segments.iter().map(|it| self.has_objects(it)).collect();
+        stream::iter(checks)
+            .buffered(LISTING_DOWNLOADS)
+            .try_collect()
+            .await
+    }
+
+    /// Closes the existing backups to the other users of a file system, as new ones are.
+    pub async fn protect_backups(&self) -> Result<(), StoreError> {
+        self.0.gate.check_writable()?;
+        let directory = format!("{}{BACKUP_DIRECTORY}", self.key_prefix());
+        self.0.store.protect(&directory).await
+    }
+
+    /// Whether unsent responses hold so much of the cache that only small reads are served.
+    pub fn is_short_of_memory(&self) -> bool {
+        lock(&self.0.cache).loans.room() == 0
     }
 
     /// Reads batches, and starts to read ahead. `next` is the segment that a sequential reader needs afterwards. The
@@ -280,9 +324,21 @@ impl RemoteStorage {
         Ok(segment)
     }
 
-    /// Starts a blob under `key`, which includes the prefix. It is compressed, and encrypted if segments are.
+    /// Starts a blob under a key that has never been used, and that includes the prefix. It is compressed, and
+    /// encrypted if segments are.
     pub async fn write_blob(&self, key: &str) -> Result<BlobWriter, RemoteError> {
+        self.0.permit_write().await?;
         BlobWriter::start(self.0.clone(), key).await
+    }
+
+    /// Like [`RemoteStorage::write_blob`], for a key that may exist.
+    pub async fn replace_blob(
+        &self,
+        key: &str,
+        proof: &dyn DeletionProof,
+    ) -> Result<BlobWriter, RemoteError> {
+        objects::check_proof(key, proof)?;
+        self.write_blob(key).await
     }
 
     /// Opens a blob that [`RemoteStorage::write_blob`] has written.
@@ -302,6 +358,10 @@ impl RemoteStorage {
                 Ok(_) | Err(StoreError::NotFound(_)) => Ok(()),
                 Err(error) => Err(error),
             };
+        }
+        self.0.gate.check_writable()?;
+        if self.0.gate.identity() != Identity::Unknown {
+            self.0.verify().await?;
         }
         store.put(&key, Bytes::from_static(b"probe")).await?;
         let read = store.get(&key, 1024).await;
