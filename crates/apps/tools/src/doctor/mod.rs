@@ -102,7 +102,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     } else {
         let config_file = options.value("command-config")?;
         let scope = match settings {
-            Some(settings) => check_cluster(settings, file(args)?, config_file, &mut report),
+            Some(settings) => check_cluster(settings, file(&options)?, config_file, &mut report),
             None => "checked the file and this machine".to_owned(),
         };
         (
