@@ -157,6 +157,13 @@ impl BucketClient {
         }));
     }
 
+    pub fn start_backups(&self, broker: &milena_broker::Broker) {
+        let results = self.results.clone();
+        milena_broker::start_backups(broker, move |post| {
+            results.lock().expect("no panic while held").push(post);
+        });
+    }
+
     fn run(&mut self, now: Now, out: &mut Outbox) {
         self.next = Time::MAX;
         self.runtime.advance(now);

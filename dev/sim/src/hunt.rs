@@ -19,6 +19,14 @@ pub const TIERED: [Plant; 6] = [
     Plant::RemoteStartWithoutState,
 ];
 
+/// The bugs that only plans with backups can detect.
+const BACKUPS: [Plant; 4] = [
+    Plant::BackupByClusterId,
+    Plant::UnnoticedSecondWriter,
+    Plant::DeleteBeforeGap,
+    Plant::RecoveryDeletes,
+];
+
 /// The result of a search.
 #[derive(Debug)]
 pub enum Hunted {
@@ -36,7 +44,11 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> Hunted {
         if is_over() {
             return Hunted::GivenUp(seed - 1);
         }
-        let sound = Plan::of_seed(seed);
+        let sound = if BACKUPS.contains(&plant) {
+            Plan::with_backups(seed)
+        } else {
+            Plan::of_seed(seed)
+        };
         if TIERED.contains(&plant) && sound.shape.tiered.is_none() {
             continue;
         }

@@ -12,6 +12,7 @@
 //! Start at [`world::World`], then see [`steps`] and [`serve`] for event handling, and [`faults`] for fault injection.
 #![forbid(unsafe_code)]
 
+mod backup_checks;
 pub mod branches;
 mod bucket;
 mod calls;
@@ -20,6 +21,7 @@ mod clients;
 mod course;
 mod election_checks;
 mod faults;
+mod histories;
 pub mod hunt;
 mod last_batches;
 mod life;
@@ -97,6 +99,9 @@ pub fn run(plan: &Plan, transcript: Transcript) -> Outcome {
 }
 
 fn run_it(plan: &Plan, transcript: Transcript) -> Outcome {
+    if let Some(mistake) = plan.shape.mistake {
+        return histories::run(plan, mistake, transcript);
+    }
     let (nodes, why) = match life::machines(plan) {
         Ok(nodes) => (nodes, None),
         Err(why) => (Vec::new(), Some(why)),

@@ -25,7 +25,7 @@ use crate::world::{Event, World};
 
 /// The log directory that only some nodes have, and that may fail.
 pub const SECOND_DIR: &str = "/more";
-const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAABzg";
+pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAABzg";
 
 /// The machines of a plan, formatted.
 pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
@@ -133,6 +133,9 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
     for (key, value) in TIMES.iter().chain(logins) {
         set(key, (*value).into());
     }
+    for (key, value) in shape.mistake.iter().flat_map(|_| backups(shape)) {
+        set(key, value.into());
+    }
     set(
         "controller.quorum.fetch.timeout.ms",
         (FETCH_TIMEOUT / MILLI).to_string(),
@@ -217,6 +220,16 @@ fn tiered_storage(tiered: &Tiered) -> Vec<(&'static str, &'static str)> {
     }
     if tiered.starts_after_uploads {
         settings.push(("follower.fetch.last.tiered.offset.enable", "true"));
+    }
+    settings
+}
+
+/// The settings for plans with backups, which have one node or three.
+fn backups(shape: &Shape) -> Vec<(&'static str, &'static str)> {
+    let mut settings = vec![("remote.storage.backup.interval.ms", "1000")];
+    if shape.nodes.len() == 1 {
+        let factor = "rlmm.config.remote.log.metadata.topic.replication.factor";
+        settings.extend([(factor, "1"), ("min.insync.replicas", "1")]);
     }
     settings
 }
@@ -409,6 +422,13 @@ impl World {
 
     fn begin(&mut self, node: usize, mut live: Live, out: Outbox) {
         let slots = live.slots_in_use();
+        if let Some(client) = live
+            .bucket
+            .as_ref()
+            .filter(|_| self.plan.shape.mistake.is_some())
+        {
+            client.start_backups(&live.broker);
+        }
         self.nodes[node].live = Some(live);
         self.reset_old_connections(node);
         self.deliver(node, out);

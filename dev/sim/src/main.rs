@@ -21,6 +21,7 @@ milena-sim --seed N            one seed, with its transcript
 milena-sim --seeds A..B        many, a line for each that fails; at the end the rare branches that none took
 milena-sim --minutes M         as many as fit into that time from the first on, and 100 in any case
   --tiered                     only those with tiered storage
+  --backups                    the plans with backups, restores and quorum recoveries instead of the others
   --twice K                    the first K of them twice: same digests
   --jobs N                     at a time (2)
   --shrink                     a failing seed is made smaller, and the smaller one's transcript printed
@@ -44,6 +45,7 @@ struct Options {
     jobs: usize,
     shrink: bool,
     is_tiered_only: bool,
+    has_backups: bool,
     plant: Option<Plant>,
     plants: Vec<Plant>,
     minutes: Option<u64>,
@@ -51,9 +53,14 @@ struct Options {
 
 impl Options {
     fn plan(&self, seed: u64) -> Plan {
+        let plan = if self.has_backups {
+            Plan::with_backups(seed)
+        } else {
+            Plan::of_seed(seed)
+        };
         Plan {
             plant: self.plant,
-            ..Plan::of_seed(seed)
+            ..plan
         }
     }
 
@@ -112,6 +119,7 @@ fn options(mut arguments: impl Iterator<Item = String>) -> Result<Options, Strin
             "--twice" => options.twice = number()?.0.map_err(|e| e.to_string())?,
             "--jobs" => options.jobs = number()?.0.map_err(|e| e.to_string())? as usize,
             "--tiered" => options.is_tiered_only = true,
+            "--backups" => options.has_backups = true,
             "--shrink" => options.shrink = true,
             "--plants" => options.plants = plants_of(&number()?.1)?,
             "--plant" => options.plant = Some(plant_of(&number()?.1)?),

@@ -17,7 +17,7 @@ use crate::losses::{Copied, Forgotten};
 use crate::plan::{MILLI, SHARDS_MAX, Time};
 
 /// Milliseconds since 1970 at virtual time zero.
-const WALL_AT_ZERO: i64 = 1_795_440_000_000;
+pub const WALL_AT_ZERO: i64 = 1_795_440_000_000;
 /// The rate of a clock without drift.
 pub const RATE_ONE: u64 = 1000;
 

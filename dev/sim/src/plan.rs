@@ -1,6 +1,7 @@
 //! The plan that a seed generates: the cluster's shape, its network conditions, and its faults. A plan is a plain
 //! value, so a failing one can be shrunk by removing faults and work ([`crate::shrink`]).
 
+mod backups;
 mod changes;
 mod extras;
 mod losses;
@@ -14,6 +15,7 @@ use std::fmt;
 use milena_base::{Plant, Prng};
 use milena_tiered::SegmentState;
 
+pub use backups::Mistake;
 pub use scaling::Scale;
 pub use tiered::{DELETION_REQUESTS, StoreFault, Tiered, UPLOAD_REQUESTS};
 
@@ -101,6 +103,8 @@ pub struct Shape {
     pub logs_in: bool,
     /// The keys that shard the followers, the cleaner and the group coordinator, with their values.
     pub threads: Vec<(&'static str, usize)>,
+    /// Set if the plan is about backups. It then has its own workload, faults and checks.
+    pub mistake: Option<Mistake>,
     /// Set if the workload's topics are tiered.
     pub tiered: Option<Tiered>,
 }
@@ -448,6 +452,7 @@ fn shape(prng: &mut Prng) -> Shape {
         expires_early: false,
         logs_in: false,
         threads: Vec::new(),
+        mistake: None,
         tiered: None,
     }
 }

@@ -75,7 +75,10 @@ impl World {
             }
         };
         self.deliver(node, out);
-        self.watch(node);
+        // These checks follow one history from its first record.
+        if self.plan.shape.mistake.is_none() {
+            self.watch(node);
+        }
         self.schedule_remote(node);
         Some(done)
     }

@@ -301,6 +301,21 @@ impl World {
         self.finish();
     }
 
+    /// Runs the events before `end`. No process may be paused.
+    pub fn run_until(&mut self, end: Time) {
+        while let Some(first) = self.queue.first_entry().filter(|it| it.key().0 < end) {
+            let ((time, _), event) = first.remove_entry();
+            self.now = time;
+            self.figures.events += 1;
+            self.digest.word(time);
+            self.handle(event);
+            if self.failure.is_some() {
+                return;
+            }
+        }
+        self.now = end;
+    }
+
     fn finish(&mut self) {
         if self.failure.is_some() {
             self.last_batches();

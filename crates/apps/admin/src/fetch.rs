@@ -21,8 +21,8 @@ use crate::configs::{BROKER, Configs, TOPIC};
 use crate::quorum::describe_request;
 use crate::reassignments::{self, Reassignments};
 use crate::snapshot::{
-    Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot, StoredReplica, TOPIC_KEYS,
-    Topic,
+    BackupHealth, Broker, Fetched, LogDir, Partition, Quorum, RemoteFailure, Snapshot,
+    StoredReplica, TOPIC_KEYS, Topic,
 };
 
 /// The first version of DescribeCluster that lists fenced brokers.
@@ -153,7 +153,15 @@ async fn broker(
         reached: connection.map(drop),
         configs,
         remote_failure: log_dirs.as_ref().ok().and_then(remote_failure),
+        backup: log_dirs.as_ref().map(backup).unwrap_or_default(),
         log_dirs: log_dirs.map(|response| response.results.into_iter().map(log_dir).collect()),
+    }
+}
+
+fn backup(response: &DescribeLogDirsResponse) -> BackupHealth {
+    BackupHealth {
+        age_ms: response.backup_age_ms.try_into().ok(),
+        second_writer: response.second_writer.as_ref().map(Str::to_string),
     }
 }
 
@@ -191,6 +199,7 @@ fn log_dir(dir: DescribeLogDirsResult) -> LogDir {
         total_bytes: dir.total_bytes.try_into().ok(),
         usable_bytes: dir.usable_bytes.try_into().ok(),
         is_cordoned: dir.is_cordoned,
+        strays: dir.stray_directories.try_into().unwrap_or(0),
         replicas: replicas.collect(),
     }
 }
@@ -303,6 +312,13 @@ async fn ongoing(connection: &Connection, deadline: Instant) -> Fetched<Reassign
         topics: None,
     };
     reassignments::listed(call(connection, &request, deadline).await?)
+}
+
+impl Quorum {
+    /// The quorum that the node at the other end belongs to. A controller responds only if it is the leader.
+    pub async fn describe(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {
+        quorum(connection, deadline).await
+    }
 }
 
 async fn quorum(connection: &Connection, deadline: Instant) -> Fetched<Quorum> {

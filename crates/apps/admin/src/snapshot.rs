@@ -62,6 +62,16 @@ pub struct Broker {
     pub log_dirs: Fetched<Vec<LogDir>>,
     /// A failure of tiered storage or of backups that has not ended. Apache Kafka never reports one.
     pub remote_failure: Option<RemoteFailure>,
+    pub backup: BackupHealth,
+}
+
+/// What a broker that writes backups reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupHealth {
+    /// The age of the cluster's last complete backup.
+    pub age_ms: Option<u64>,
+    /// Describes another cluster that writes to the same store.
+    pub second_writer: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,6 +90,8 @@ pub struct LogDir {
     pub usable_bytes: Option<u64>,
     /// A cordoned directory gets no new replicas (KIP-1066).
     pub is_cordoned: bool,
+    /// The number of logs that were set aside. Apache Kafka does not report them.
+    pub strays: usize,
     pub replicas: Vec<StoredReplica>,
 }
 

@@ -29,6 +29,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     };
     let config = NodeConfig::from_properties(&start.node_properties(&Place::default()));
     let (config, _) = config.map_err(|error| error.to_string())?;
+    let _owners = crate::ownership::KeptOwners::of(&config);
     let mut request = storage::request(parsed, &config)?;
     let dirs = request.directories();
     let locks = dirs.iter().map(|dir| {

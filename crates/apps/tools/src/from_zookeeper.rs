@@ -34,6 +34,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
         NodeConfig::from_properties(&properties)
     };
     let (config, _) = config.map_err(|error| error.to_string())?;
+    let _owners = crate::ownership::KeptOwners::of(&config);
     let mut request = storage::request(parsed, &config)?;
     if let (true, Some(node)) = (is_old_file, storage::known_node(&request)?) {
         request.node = node;

@@ -7,11 +7,15 @@ use std::sync::Arc;
 use milena_base::Timestamp;
 use milena_config::NodeConfig;
 use milena_disk::OsDisk;
-use milena_node_dirs::recovery::{LogList, REMOTE_DELETION, Recovered, Recovery, StoppedBroker};
+use milena_node_dirs::recovery::{
+    Generation, LogList, REMOTE_DELETION, Recovered, Recovery, StoppedBroker,
+};
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use crate::ownership::KeptOwners;
+use crate::recovery_bucket::Bucket;
 use crate::say::{self, Stop, out};
-use crate::settings;
+use crate::{running_nodes, settings};
 
 pub const SPEC: Spec = Spec {
     about: "Makes a stopped node the only voter of the metadata quorum, after a majority of the controllers was lost or \
@@ -36,6 +40,18 @@ pub const SPEC: Spec = Spec {
             "topic",
             "Only give this broker's stray logs of a topic their regular names again, so that --list-logs includes them.",
         ),
+        switch(
+            "read-only",
+            "Recover a copy that writes and deletes nothing in remote storage. The original may be running.",
+        ),
+        switch(
+            "skip-probe",
+            "Recover although an address of a known node accepts connections, for example through a proxy.",
+        ),
+        switch(
+            "again",
+            "Recover although the bucket shows that another node was already recovered or restored.",
+        ),
         value(
             "confirm",
             "cluster id",
@@ -51,10 +67,15 @@ Metadata changes after that point will be lost. Before you continue:
     long as they have no contact with the recovered cluster.
 ";
 
+const COPY_WARNING: &str = "
+The copy keeps the cluster id. No node of it may reach the original: the original's controllers would stop leading.
+";
+
 const NEXT_STEPS: &str = "
 Next:
   1. On every other node, move __cluster_metadata-0 out of the log directories, and create it again with only a copy of
-     the new snapshot in it. The node then follows only the recovered quorum.
+     the new snapshot in it. The node then follows only the recovered quorum. Do not run this command there. Format
+     the nodes that replace lost ones with the same cluster id and --no-initial-controllers.
   2. On every node, make controller.quorum.bootstrap.servers (or controller.quorum.voters, if this node still has it)
      name only the controllers of the recovered cluster.
   3. If retention was extended after the last record above, start the brokers with
@@ -76,9 +97,17 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let path = say::config_path(&options)?;
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
+    let _owners = KeptOwners::of(&config);
     let modes = ["list-logs", "restore-strays"];
     if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
-        let mut others = modes.iter().chain(&["dry-run", "logs", "confirm"]);
+        let mut others = modes.iter().chain(&[
+            "dry-run",
+            "logs",
+            "confirm",
+            "read-only",
+            "skip-probe",
+            "again",
+        ]);
         if let Some(other) = others.find(|other| *other != mode && options.has(other)) {
             return Err(format!("--{mode} cannot be combined with --{other}.").into());
         }
@@ -94,17 +123,53 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     for note in recovery.adopt(&lists).map_err(|e| e.to_string())? {
         out(format_args!("{note}\n"));
     }
+    let bucket = Bucket::read(&config, &recovery);
+    bucket.iter().for_each(|bucket| bucket.compare(&recovery));
     if options.has("dry-run") {
         out("Nothing was changed.\n");
         return Ok(0);
     }
-    recovery.new_voters(&config).map_err(|e| e.to_string())?;
-    out(WARNING);
-    confirm(&options, &recovery.cluster_id)?;
-    let now = Timestamp(milena_client::now_millis());
-    let recovered = recovery.apply(&config, now).map_err(|e| e.to_string())?;
-    report(&config, &recovered);
+    recover(recovery, &config, &options, bucket)?;
     Ok(0)
+}
+
+fn recover(
+    mut recovery: Recovery,
+    config: &NodeConfig,
+    options: &Options,
+    bucket: Option<Bucket>,
+) -> Result<(), String> {
+    recovery.new_voters(config).map_err(|e| e.to_string())?;
+    recovery.is_read_only |= options.has("read-only");
+    let is_read_only = recovery.is_read_only;
+    if !is_read_only && !options.has("skip-probe") {
+        require_stopped(&recovery, config)?;
+    }
+    out(if is_read_only { COPY_WARNING } else { WARNING });
+    confirm(options, &recovery.cluster_id)?;
+    let generation = Generation::of(&recovery.contents.image);
+    let now = Timestamp(milena_client::now_millis());
+    let apply = || recovery.apply(config, now).map_err(|e| e.to_string());
+    let recovered = match bucket.filter(|_| !is_read_only) {
+        Some(bucket) => bucket.once(generation, (config, options.has("again")), apply)?,
+        None => apply()?,
+    };
+    report(config, &recovered, is_read_only);
+    Ok(())
+}
+
+/// A running broker would follow older metadata, and a running quorum would become a second cluster.
+fn require_stopped(recovery: &Recovery, config: &NodeConfig) -> Result<(), String> {
+    let probes = running_nodes::find(&recovery.contents, config, &recovery.cluster_id);
+    let running = Vec::from_iter(milena_client::run(probes));
+    if running.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "Nothing was changed, because the cluster is still running: {}. Stop all of its controllers and brokers, or \
+         recover a copy with --read-only. If something else listens there, pass --skip-probe.",
+        running.join(", ")
+    ))
 }
 
 /// Restores the stray logs of a topic or, without a topic, prints the list of logs.
@@ -132,7 +197,7 @@ fn read_list(path: &str) -> Result<LogList, String> {
     list.map_err(|why| format!("Cannot read the list of logs {path}: {why}."))
 }
 
-fn report(config: &NodeConfig, recovered: &Recovered) {
+fn report(config: &NodeConfig, recovered: &Recovered, is_read_only: bool) {
     out(format_args!(
         "\nNode {} is now the only voter, at epoch {}. The previous files are in {}.\nThe new snapshot is {}\n{NEXT_STEPS}",
         config.node_id(),
@@ -140,11 +205,13 @@ fn report(config: &NodeConfig, recovered: &Recovered) {
         recovered.copy.display(),
         recovered.file.display()
     ));
-    if recovered.protects_remote_storage {
+    if is_read_only {
+        out("\nremote.storage.read.only is now true. Never set it to false on a copy.\n");
+    } else {
         out(format_args!(
-            "\n{REMOTE_DELETION} is now false, so nothing is deleted from remote storage. When you have checked the \
-             topics and their retention, enable it again:\n  milena kafka-configs --bootstrap-server HOST:PORT --alter \
-             --entity-type brokers --entity-default --add-config {REMOTE_DELETION}=true\n"
+            "\n{REMOTE_DELETION} is now false, so nothing is deleted from remote storage. If the cluster uses it, check \
+             the topics and their retention, and enable it again:\n  milena kafka-configs --bootstrap-server HOST:PORT \
+             --alter --entity-type brokers --entity-default --add-config {REMOTE_DELETION}=true\n"
         ));
     }
 }

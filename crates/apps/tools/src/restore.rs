@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use milena_backup::restore::{PartitionPlan, Plan, Source, Target, restore};
+use milena_admin::health::{abbreviated, counted};
+use milena_backup::restore::{
+    Backup, PartitionPlan, Plan, Source, Target, choose, remove, restore,
+};
 use milena_base::{Timestamp, TopicIdPartition};
 use milena_config::NodeConfig;
 use milena_disk::OsDisk;
@@ -12,10 +15,12 @@ use milena_metadata::Topic;
 use milena_object_store::Opened;
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
+use crate::ownership::KeptOwners;
 use crate::say::{self, Stop, out};
 use crate::settings;
 
 const URL: &str = "remote.storage.url";
+const READ_ONLY: &str = "remote.storage.read.only";
 /// The restore rebuilds the first of these, and aborts the transactions of the second.
 const NOT_LISTED: [&str; 2] = ["__remote_log_metadata", "__transaction_state"];
 
@@ -32,8 +37,25 @@ pub const SPEC: Spec = Spec {
             "The bucket and prefix. By default, the remote storage of the properties file.",
         ),
         switch(
+            "list",
+            "Only show the generations of backups, with their times and contents.",
+        ),
+        value(
+            "generation",
+            "id",
+            "The generation to restore, if the cluster has several histories.",
+        ),
+        switch(
             "dry-run",
-            "Only show what would be restored, and how recent it is.",
+            "Only verify the backup, and show what would be restored and how recent it is.",
+        ),
+        switch(
+            "accept-loss",
+            "Restore the rest if objects are missing or damaged.",
+        ),
+        switch(
+            "again",
+            "Restore a generation that was restored before. That cluster must never start again.",
         ),
         switch(
             "read-only",
@@ -49,6 +71,11 @@ pub const SPEC: Spec = Spec {
             "id",
             "The cluster to restore, if the bucket has backups of several.",
         ),
+        value(
+            "remove-generation",
+            "id",
+            "Only delete the backups of this generation from the bucket. Remote segments stay.",
+        ),
     ],
 };
 
@@ -60,28 +87,160 @@ pub fn main(args: &[String]) -> i32 {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     let path = say::config_path(&options)?;
-    let config = load(path, &options)?;
-    let brokers = options.value("brokers")?.map(parse_ids).transpose()?;
+    let mode = ["list", "remove-generation"]
+        .into_iter()
+        .find(|it| options.has(it));
+    if let Some(mode) = mode {
+        let general = ["config", "c", "from", "cluster-id", mode];
+        let mut others = SPEC.flags.iter().map(|flag| flag.name);
+        if let Some(other) = others.find(|it| !general.contains(it) && options.has(it)) {
+            return Err(format!("--{mode} cannot be combined with --{other}.").into());
+        }
+    }
+    let config = load(path, &options, mode.is_none() && !options.has("dry-run"))?;
     let remote = Opened::offline(&config).map_err(|error| format!("{error}."))?;
     let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
-    let plan = Plan::read(&remote.storage, options.value("cluster-id")?);
-    let plan = remote.block_on(plan).map_err(failed)?;
-    describe(&plan);
-    for warning in remote.warnings.iter().chain(&plan.warnings) {
-        out(format_args!("Warning: {warning}\n"));
+    let cluster_id = options.value("cluster-id")?;
+    let mut backups = remote
+        .block_on(Backup::list(&remote.storage, None))
+        .map_err(failed)?;
+    if options.has("list") {
+        backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
+        list(&backups);
+    } else if let Some(id) = options.value("remove-generation")? {
+        remove_generation(&remote, &backups, cluster_id, id)?;
+    } else {
+        let backup = choose(&backups, cluster_id, options.value("generation")?);
+        let backup = backup
+            .inspect_err(|_| list_if_several(&backups))
+            .map_err(failed)?;
+        let plan = remote.block_on(Plan::read(&remote.storage, &backups, backup));
+        return restore_plan(&remote, &plan.map_err(failed)?, &config, &options);
     }
-    if options.has("dry-run") {
-        out("Nothing was changed.\n");
-        return Ok(0);
-    }
-    let target = Target::new(&plan, &config, brokers, options.has("read-only")).map_err(failed)?;
-    let restored = restore(&remote.storage, &plan, &target, Arc::new(OsDisk), &config);
-    remote.block_on(restored).map_err(failed)?;
-    report(&plan, &target, &config);
     Ok(0)
 }
 
-fn load(path: &str, options: &Options) -> Result<NodeConfig, Stop> {
+fn restore_plan(
+    remote: &Opened,
+    plan: &Plan,
+    config: &NodeConfig,
+    options: &Options,
+) -> Result<i32, Stop> {
+    let failed = |error| format!("Cannot restore from {}: {error}.", remote.location);
+    let brokers = options.value("brokers")?.map(parse_ids).transpose()?;
+    describe(plan);
+    describe_findings(plan, &remote.warnings);
+    let accepts_loss = options.has("accept-loss");
+    if options.has("dry-run") {
+        out("Nothing was changed.\n");
+        if plan.findings.losses.is_empty() || accepts_loss {
+            return Ok(0);
+        }
+        let reason =
+            "Records are lost: put the objects back, or restore the rest with --accept-loss.";
+        return Err(reason.to_owned().into());
+    }
+    let target = Target {
+        accepts_loss,
+        is_repeated: options.has("again"),
+        ..Target::new(plan, config, brokers, options.has("read-only")).map_err(failed)?
+    };
+    if !target.is_read_only && !config.boolean(READ_ONLY) {
+        remote.storage.gate().open_for_command();
+    }
+    let _owners = KeptOwners::of(config);
+    let restored = restore(&remote.storage, plan, &target, Arc::new(OsDisk), config);
+    remote.block_on(restored).map_err(failed)?;
+    report(plan, &target, config);
+    Ok(0)
+}
+
+fn remove_generation(
+    remote: &Opened,
+    backups: &[Backup],
+    cluster_id: Option<&str>,
+    id: &str,
+) -> Result<(), String> {
+    let failed = |error| format!("Cannot remove it from {}: {error}.", remote.location);
+    let backup = choose(backups, cluster_id, Some(id)).map_err(failed)?;
+    remote.storage.gate().open_for_command();
+    let count = remote
+        .block_on(remove(&remote.storage, backup))
+        .map_err(failed)?;
+    out(format_args!(
+        "Removed generation {id} of cluster {}: {count} objects.\n",
+        backup.cluster_id
+    ));
+    Ok(())
+}
+
+fn list_if_several(backups: &[Backup]) {
+    if backups.len() > 1 {
+        list(backups);
+    }
+}
+
+fn list(backups: &[Backup]) {
+    if backups.is_empty() {
+        out("This location has no backup.\n");
+    }
+    for backup in backups {
+        let (generation, topics) = (&backup.generation, backup.topics());
+        let parent = generation
+            .parent
+            .as_ref()
+            .map(|id| format!(", from generation {id}"));
+        let (origin, parent) = (generation.origin.name(), parent.unwrap_or_default());
+        let contents = match &backup.image {
+            None => "no readable metadata".to_owned(),
+            Some(_) if topics.is_empty() => "no topics".to_owned(),
+            Some(_) => format!(
+                "{} ({})",
+                counted(topics.len(), "topic", "topics"),
+                abbreviated(&topics)
+            ),
+        };
+        out(format_args!(
+            "Generation {}\n  Cluster id:      {}\n  Began:           {} ({origin}{parent})\n  Last backup:     {}\n  \
+             Complete as of:  {}\n  Last heartbeat:  {}\n  Contents:        {contents}, {} bytes without remote segments\n\n",
+            generation.id,
+            backup.cluster_id,
+            time(Some(generation.started).filter(|time| time.0 > 0)),
+            time(backup.last_backup),
+            time(backup.complete_at),
+            time(backup.last_heartbeat()),
+            backup.bytes
+        ));
+    }
+}
+
+fn describe_findings(plan: &Plan, of_store: &[String]) {
+    for dropped in &plan.dropped_offsets {
+        out(format_args!(
+            "The offsets of group {} are dropped for the partitions of topic {} that are not restored.\n",
+            dropped.group, dropped.topic
+        ));
+    }
+    let findings = &plan.findings;
+    if findings.foreign_segments > 0 {
+        let segments = counted(
+            findings.foreign_segments,
+            "remote segment",
+            "remote segments",
+        );
+        out(format_args!(
+            "Other generations have uploaded {segments}, which the restore leaves alone.\n"
+        ));
+    }
+    for warning in of_store.iter().chain(&findings.warnings) {
+        out(format_args!("Warning: {warning}\n"));
+    }
+    for loss in &findings.losses {
+        out(format_args!("Loss: {loss}\n"));
+    }
+}
+
+fn load(path: &str, options: &Options, writes_node: bool) -> Result<NodeConfig, Stop> {
     let mut properties = settings::load(Path::new(path))?;
     let own = properties
         .get(URL)
@@ -95,7 +254,7 @@ fn load(path: &str, options: &Options) -> Result<NodeConfig, Stop> {
         return Err(format!("Name the bucket with --from, or set {URL} in {path}.").into());
     }
     // The broker reads the remote segments from the location in its own file.
-    if from.is_some() && from != own.as_deref() && config.is_broker() && !options.has("dry-run") {
+    if from.is_some() && from != own.as_deref() && config.is_broker() && writes_node {
         return Err(format!(
             "Set {URL} in {path} to the URL of --from: the broker reads its records there."
         )
@@ -117,10 +276,11 @@ fn describe(plan: &Plan) {
     let image = &plan.image;
     let brokers: Vec<String> = image.cluster.brokers.keys().map(i32::to_string).collect();
     out(format_args!(
-        "Cluster id:      {}\nLast heartbeat:  {}\nMetadata as of:  {} (topics, configs, ACLs, users and quotas)\n\
-         Brokers:         {}\n\n",
-        plan.cluster_id,
-        time(plan.last_heartbeat()),
+        "Cluster id:      {}\nGeneration:      {}\nLast heartbeat:  {}\n\
+         Metadata as of:  {} (topics, configs, ACLs, users and quotas)\nBrokers:         {}\n\n",
+        plan.backup.cluster_id,
+        plan.backup.generation.id,
+        time(plan.backup.last_heartbeat()),
         time(Some(image.provenance.timestamp)),
         brokers.join(",")
     ));

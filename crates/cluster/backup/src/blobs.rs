@@ -13,22 +13,29 @@ use milena_tiered::RemoteStorage;
 use milena_tiered::storage::{BlobReader, BlobWriter};
 
 use crate::Error;
+use crate::layout::{Layout, list};
+use crate::proof::OwnSignal;
 
 /// The limit for one record or batch.
 const ITEM_BYTES_MAX: usize = 1 << 30;
 const POSITION_BYTES: usize = 16 + 4 + 8 + 8;
 
+/// Shows that the store has accepted a whole object. Only [`close`] creates it.
+#[derive(Debug)]
+pub struct Stored(());
+
 /// Completes a blob if it was written without an error, and discards it otherwise.
-pub async fn close(blob: BlobWriter, written: Result<(), Error>) -> Result<(), Error> {
+pub async fn close(blob: BlobWriter, written: Result<(), Error>) -> Result<Stored, Error> {
     if let Err(error) = written {
         // The first error is the cause.
         let _ = blob.abort().await;
         return Err(error);
     }
-    Ok(blob.finish().await?)
+    blob.finish().await?;
+    Ok(Stored(()))
 }
 
-async fn write(storage: &RemoteStorage, key: &str, bytes: &[u8]) -> Result<(), Error> {
+async fn write(storage: &RemoteStorage, key: &str, bytes: &[u8]) -> Result<Stored, Error> {
     let mut blob = storage.write_blob(key).await?;
     let written = blob.write(bytes).await.map_err(Error::from);
     close(blob, written).await
@@ -96,7 +103,7 @@ pub async fn write_metadata(
     key: &str,
     image: &Image,
     time: Timestamp,
-) -> Result<(), Error> {
+) -> Result<Stored, Error> {
     let mut bytes = Vec::new();
     bytes.put_i64(image.provenance.offset.0);
     bytes.put_i32(image.provenance.epoch.0);
@@ -157,7 +164,7 @@ pub async fn write_positions(
     key: &str,
     time: Timestamp,
     positions: &Positions,
-) -> Result<(), Error> {
+) -> Result<Stored, Error> {
     let mut bytes = Vec::with_capacity(8 + positions.len() * POSITION_BYTES);
     bytes.put_i64(time.0);
     for (id, position) in positions {
@@ -202,12 +209,34 @@ impl Heartbeat {
     pub const PERIOD_MIN: Duration = Duration::from_secs(1);
     pub const PERIOD_MAX: Duration = Duration::from_secs(10);
 
-    pub async fn write(self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
+    pub async fn write(
+        self,
+        storage: &RemoteStorage,
+        layout: &Layout,
+        broker: i32,
+    ) -> Result<(), Error> {
+        let key = format!("{}{broker}", layout.heartbeats_dir());
         let text = format!("{} {}\n", self.time.0, self.period.as_millis());
-        Ok(storage.store().put(key, text.into()).await?)
+        OwnSignal::of(layout).write(storage, &key, text).await
     }
 
-    pub async fn read(storage: &RemoteStorage, key: &str) -> Result<Heartbeat, Error> {
+    /// The heartbeats of a generation. A damaged one is `None`: it must not prevent a restore, and a running broker
+    /// replaces it.
+    pub async fn all(
+        storage: &RemoteStorage,
+        layout: &Layout,
+    ) -> Result<Vec<Option<Heartbeat>>, Error> {
+        let mut heartbeats = Vec::new();
+        for object in list(storage, &layout.heartbeats_dir()).await? {
+            heartbeats.push(match Heartbeat::read(storage, &object.key).await {
+                Err(error) if error.is_damage() => None,
+                read => Some(read?),
+            });
+        }
+        Ok(heartbeats)
+    }
+
+    async fn read(storage: &RemoteStorage, key: &str) -> Result<Heartbeat, Error> {
         let bytes = storage.store().get(key, 100).await?;
         let parse = |text: &str| {
             let (time, period) = text.trim().split_once(' ')?;

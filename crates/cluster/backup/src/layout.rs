@@ -1,62 +1,135 @@
-//! The keys of a backup, below `milena-backup/v1/CLUSTER_ID/`:
+//! The keys of a cluster's backups, below `milena-backup/v2/CLUSTER_ID/`:
 //!
 //! | Key | Contents |
 //! |---|---|
-//! | `metadata/OFFSET-TIME` | The metadata at that offset |
-//! | `positions/BROKER` | The offsets of the partitions that the broker leads |
-//! | `logs/TOPIC_ID/PARTITION/EPOCH-TIME-FROM-TO-EPOCH-TIME` | A [`Piece`] of a log |
-//! | `heartbeats/BROKER` | Shows that the cluster is running |
+//! | `generations/GENERATION` | Announces a generation to the writers of the others |
+//! | `restores/ID.…` | Shows that a generation was restored |
+//! | `ID/metadata/OFFSET-TIME` | The metadata at that offset |
+//! | `ID/positions/BROKER-TIME` | The offsets of the partitions that the broker leads |
+//! | `ID/logs/TOPIC_ID/PARTITION/EPOCH-TIME-FROM-TO-EPOCH-TIME` | A [`Piece`] of a log |
+//! | `ID/writers/BROKER.EPOCH.INCARNATION` | The claim of a broker's process to the generation |
+//! | `ID/heartbeats/BROKER` | Shows that the cluster is running |
+//!
+//! Format version 1 has one generation, directly below `milena-backup/v1/CLUSTER_ID/`. It has no claims, and its
+//! positions have no time in their keys.
 //!
 //! An object appears atomically, so a listing is all the index that a restore needs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_metadata::Image;
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
 use crate::Error;
 
-const ROOT: &str = "milena-backup/v1/";
+pub const ROOT: &str = "milena-backup/";
+/// The generation id of a backup of format version 1.
+pub const VERSION_1: &str = "v1";
+/// Ends the key of positions that were written although a log could not be backed up.
+const PARTIAL: &str = "-partial";
 
-/// The backup of one cluster.
+/// The keys of one generation.
 #[derive(Clone, Debug)]
 pub struct Layout {
+    cluster: String,
+    generation: String,
     root: String,
 }
 
 impl Layout {
-    pub fn new(storage: &RemoteStorage, cluster_id: &str) -> Layout {
+    pub fn new(storage: &RemoteStorage, cluster_id: &str, generation: &str) -> Layout {
+        let prefix = storage.key_prefix();
+        let cluster = format!("{prefix}{ROOT}v2/{cluster_id}/");
+        let root = match generation {
+            VERSION_1 => format!("{prefix}{ROOT}v1/{cluster_id}/"),
+            id => format!("{cluster}{id}/"),
+        };
         Layout {
-            root: format!("{}{ROOT}{cluster_id}/", storage.key_prefix()),
+            cluster,
+            generation: generation.to_owned(),
+            root,
         }
     }
 
-    /// The ids of the clusters that have a backup of their metadata.
-    pub async fn clusters(storage: &RemoteStorage) -> Result<BTreeSet<String>, Error> {
-        let root = format!("{}{ROOT}", storage.key_prefix());
-        let mut ids = BTreeSet::new();
-        let mut add = |object: ObjectInfo| {
-            let name = object.key.strip_prefix(&root);
-            if let Some((id, _)) = name.and_then(|name| name.split_once("/metadata/")) {
-                ids.insert(id.to_owned());
-            }
-        };
-        storage.store().list(&root, &mut add).await?;
-        Ok(ids)
+    pub fn root(&self) -> &str {
+        &self.root
+    }
+
+    pub fn generations_dir(&self) -> String {
+        format!("{}generations/", self.cluster)
+    }
+
+    /// The start of the key that announces this generation.
+    pub fn announcement(&self) -> String {
+        format!("{}{}.", self.generations_dir(), self.generation)
+    }
+
+    /// The start of the keys that show restores of this generation.
+    pub fn restores(&self) -> String {
+        format!("{}restores/{}.", self.cluster, self.generation)
     }
 
     pub fn metadata_dir(&self) -> String {
         format!("{}metadata/", self.root)
     }
 
-    /// The keys sort by offset, which also grows across a quorum recovery or a restore.
+    /// The keys sort by offset.
     pub fn metadata(&self, offset: Offset, time: Timestamp) -> String {
         format!("{}{:020}-{:020}", self.metadata_dir(), offset.0, time.0)
     }
 
+    pub fn parse_metadata(&self, key: &str) -> Option<(Offset, Timestamp)> {
+        let (offset, time) = key.strip_prefix(&self.metadata_dir())?.split_once('-')?;
+        Some((Offset(offset.parse().ok()?), Timestamp(time.parse().ok()?)))
+    }
+
     pub fn positions_dir(&self) -> String {
         format!("{}positions/", self.root)
+    }
+
+    pub fn positions(&self, part: Part) -> String {
+        let suffix = if part.is_complete { "" } else { PARTIAL };
+        let (dir, broker) = (self.positions_dir(), part.broker);
+        format!("{dir}{broker}-{:020}{suffix}", part.time.0)
+    }
+
+    pub fn parse_positions(&self, key: &str) -> Option<Part> {
+        let name = key.strip_prefix(&self.positions_dir())?;
+        let partial = name.strip_suffix(PARTIAL);
+        let name = partial.unwrap_or(name);
+        let (broker, time) = name.split_once('-').unwrap_or((name, "0"));
+        Some(Part {
+            broker: broker.parse().ok()?,
+            time: Timestamp(time.parse().ok()?),
+            is_complete: partial.is_none(),
+        })
+    }
+
+    /// The time as of which these objects hold the metadata and the part of every broker that leads a partition.
+    pub fn complete_at(&self, objects: &[ObjectInfo], image: &Image) -> Option<Timestamp> {
+        let keys = || objects.iter().map(|object| object.key.as_str());
+        let metadata = keys().filter_map(|key| self.parse_metadata(key));
+        let mut time = metadata.map(|(_, time)| time).max()?;
+        let mut parts = BTreeMap::new();
+        for part in keys().filter_map(|key| self.parse_positions(key)) {
+            if part.is_complete {
+                let latest = parts.entry(part.broker).or_insert(part.time);
+                *latest = part.time.max(*latest);
+            }
+        }
+        for topic in image.topics.iter() {
+            for partition in topic.partitions.values().filter(|it| it.has_leader()) {
+                time = time.min(*parts.get(&partition.leader)?);
+            }
+        }
+        Some(time)
+    }
+
+    pub fn writers_dir(&self) -> String {
+        format!("{}writers/", self.root)
     }
 
     pub fn heartbeats_dir(&self) -> String {
@@ -123,13 +196,21 @@ impl Layout {
     }
 }
 
-/// The objects below a directory, in the order of their keys.
-pub async fn list(storage: &RemoteStorage, dir: &str) -> Result<Vec<ObjectInfo>, Error> {
+/// One broker's part of a backup. Its positions are written last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Part {
+    pub broker: i32,
+    pub time: Timestamp,
+    pub is_complete: bool,
+}
+
+/// The objects whose keys start with a prefix, in the order of their keys.
+pub async fn list(storage: &RemoteStorage, prefix: &str) -> Result<Vec<ObjectInfo>, Error> {
+    let dir = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
     let mut objects = Vec::new();
-    storage
-        .store()
-        .list(dir, &mut |object| objects.push(object))
-        .await?;
+    let mut add = |object: ObjectInfo| objects.push(object);
+    storage.store().list(dir, &mut add).await?;
+    objects.retain(|object| object.key.starts_with(prefix));
     objects.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(objects)
 }
@@ -169,6 +250,21 @@ pub fn current_chain(pieces: &[Piece]) -> Vec<Piece> {
     std::iter::successors(first, next).collect()
 }
 
+/// The current chain, and then the pieces of the newest chain that follow a missing one.
+pub fn chain_with_gaps(pieces: &[Piece]) -> Vec<Piece> {
+    let mut chain = current_chain(pieces);
+    let newest = pieces.iter().map(|piece| piece.chain).max();
+    let after = |end: Offset| {
+        let later = pieces.iter();
+        let later = later.filter(|piece| Some(piece.chain) == newest && piece.from >= end);
+        later.min_by_key(|piece| (piece.from, Reverse(piece.to)))
+    };
+    while let Some(next) = after(chain.last().map_or(Offset::ZERO, |last| last.to)) {
+        chain.push(*next);
+    }
+    chain
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,8 +294,19 @@ mod tests {
     }
 
     #[test]
+    fn a_restore_continues_after_a_missing_piece() {
+        let pieces = [piece((2, 50), 0, 8, 50), piece((2, 50), 15, 20, 70)];
+        assert_eq!(chain_with_gaps(&pieces), pieces);
+        assert_eq!(chain_with_gaps(&pieces[1..]), pieces[1..]);
+    }
+
+    #[test]
     fn only_well_formed_keys_are_pieces() {
-        let layout = Layout { root: "b/".into() };
+        let layout = Layout {
+            cluster: "b/".into(),
+            generation: "g".into(),
+            root: "b/g/".into(),
+        };
         let id = TopicIdPartition {
             topic_id: Uuid([9; 16]),
             partition: 3,

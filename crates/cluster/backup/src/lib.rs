@@ -3,11 +3,16 @@
 //!
 //! It reaches the bucket, the disk and the clock only through the ports of `tiered` and `disk`.
 //!
-//! Start at [`writer::run`] and [`restore::Plan`]. `layout.rs` and `blobs.rs` define the format.
+//! A backup belongs to a generation, which is one history of a cluster. Nothing deletes the objects of another
+//! generation, except [`restore::remove`].
+//!
+//! Start at [`writer::run`] and [`restore::Plan`]. `layout.rs` and `blobs.rs` define the format, and `proof.rs` what
+//! may be deleted.
 #![forbid(unsafe_code)]
 
 mod blobs;
 mod layout;
+mod proof;
 pub mod restore;
 pub mod writer;
 

@@ -42,6 +42,8 @@ pub use message::{
     RaftResponse, Unanswered,
 };
 pub use quorum_state::{QUORUM_STATE_FILE, QuorumState, QuorumStateError};
-pub use raft::{AppendedRecords, NotAppended, RECOVERY_EPOCH_STEP, Raft, SnapshotRefused};
+pub use raft::{
+    AppendedRecords, NotAppended, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, Raft, SnapshotRefused,
+};
 pub use snapshot::{Retention, SnapshotBuilder, SnapshotPolicy, last_contained_log_timestamp};
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};

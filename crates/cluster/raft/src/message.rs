@@ -42,6 +42,8 @@ pub struct RaftConfig {
     /// Whether the leader accepts such observers only in pairs while the number of voters is odd
     /// (`controller.quorum.auto.join.voters.odd`).
     pub auto_join_voters_odd: bool,
+    /// Whether the node is a broker, whose logs depend on the metadata that it has applied.
+    pub is_broker: bool,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
     /// `controller.quorum.fetch.timeout.ms`.
@@ -75,6 +77,7 @@ impl RaftConfig {
             auto_join: false,
             auto_join_voters_max: usize::MAX,
             auto_join_voters_odd: false,
+            is_broker: false,
             election_timeout: Duration::from_millis(1000),
             fetch_timeout: Duration::from_millis(2000),
             election_backoff_max: Duration::from_millis(1000),

@@ -67,6 +67,14 @@ pub enum Plant {
     OldCleanerOffset,
     /// The recovery point stays where it was when a log is truncated below it.
     OldRecoveryPoint,
+    /// A backup belongs to a cluster id, so a cluster that was formatted again replaces it.
+    BackupByClusterId,
+    /// A backup writer does not notice that a copy of its cluster writes to the same generation.
+    UnnoticedSecondWriter,
+    /// A restore records the segments before a gap, so the restored cluster deletes them.
+    DeleteBeforeGap,
+    /// A recovered quorum deletes remote segments according to its older metadata.
+    RecoveryDeletes,
     /// Local retention deletes a segment whose upload has started but is not recorded as finished.
     DeleteBeforeRecorded,
     /// A remote segment counts as part of the log although its leader epochs belong to a truncated history.
@@ -85,7 +93,7 @@ pub enum Plant {
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 38] = [
+    pub const ALL: [Plant; 42] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
@@ -117,6 +125,10 @@ impl Plant {
         Plant::OrdinaryGap,
         Plant::OldCleanerOffset,
         Plant::OldRecoveryPoint,
+        Plant::BackupByClusterId,
+        Plant::UnnoticedSecondWriter,
+        Plant::DeleteBeforeGap,
+        Plant::RecoveryDeletes,
         Plant::DeleteBeforeRecorded,
         Plant::ForeignLineage,
         Plant::UploadUnstable,
@@ -160,6 +172,10 @@ impl Plant {
             Plant::OrdinaryGap => "ordinary-gap",
             Plant::OldCleanerOffset => "old-cleaner-offset",
             Plant::OldRecoveryPoint => "old-recovery-point",
+            Plant::BackupByClusterId => "backup-by-cluster-id",
+            Plant::UnnoticedSecondWriter => "unnoticed-second-writer",
+            Plant::DeleteBeforeGap => "delete-before-gap",
+            Plant::RecoveryDeletes => "recovery-deletes",
             Plant::DeleteBeforeRecorded => "delete-before-recorded",
             Plant::ForeignLineage => "foreign-lineage",
             Plant::UploadUnstable => "upload-unstable",

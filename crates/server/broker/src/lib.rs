@@ -75,7 +75,7 @@ pub use shares::Shares;
 pub use stripes::{StripedArc, Stripes};
 pub use telemetry::Telemetry;
 pub use tiering::Tiering;
-pub use tiering::health::BackupReporter;
+pub use tiering::backup::{BACKUP_INTERVAL, start_backups};
 pub use upkeep::cleaner::Cleaner;
 pub use upkeep::housekeeping::Housekeeper;
 pub use upkeep::moves::Moves;

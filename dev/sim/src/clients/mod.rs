@@ -6,6 +6,7 @@ pub mod classic_member;
 pub mod consumer;
 mod coordinators;
 pub mod guest;
+pub mod history_writer;
 pub mod jobs;
 pub mod ledger;
 pub mod member;

@@ -1,5 +1,6 @@
 //! Runs a few seeds, as a short version of `cargo xtask sim`.
 
+mod backups;
 mod invariants;
 mod scaling;
 mod tiered;

@@ -50,6 +50,7 @@ fn cluster(brokers: i32, assignment: &[&[i32]]) -> Snapshot {
             configs: Ok(Configs::default()),
             log_dirs: Ok(vec![dir]),
             remote_failure: None,
+            backup: Default::default(),
         }
     };
     let partition = |replicas: &[i32]| Partition {

@@ -3,6 +3,7 @@
 //!
 //! A check whose input is missing records that in [`Report::unchecked`], so it is never mistaken for a passed check.
 
+mod backups;
 mod brokers;
 mod disks;
 mod quorum;
@@ -11,6 +12,7 @@ mod remote_storage;
 mod replication;
 mod report;
 mod safe_to_stop;
+mod strays;
 #[cfg(test)]
 mod tests;
 
@@ -48,6 +50,8 @@ pub fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report)
     brokers::check(snapshot, command, report);
     replication::check(snapshot, command, report);
     reassignments::check(snapshot, command, report);
+    strays::check(snapshot, report);
     disks::check(snapshot, command, report);
+    backups::check(snapshot, report);
     remote_storage::check(snapshot, command, report);
 }

@@ -71,8 +71,8 @@ pub(super) fn described<'a>(snapshot: &'a Snapshot, report: &mut Report) -> Opti
                  Until it is back, no leader can be elected and no topic can be changed.",
                 addresses(snapshot)
             ),
-            "Start the stopped controllers. Only if the disks of a majority are lost, stop the remaining node and \
-             run `milena recover-quorum -c server.properties` on it.",
+            "Start the stopped controllers. Only if the disks of a majority are lost, stop all controllers and \
+             brokers, and follow docs/operations/recover-quorum.md to run recover-quorum on one node.",
         ),
         Err(error) => report.not_checked(ABOUT, error),
     }

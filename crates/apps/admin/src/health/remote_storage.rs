@@ -141,7 +141,8 @@ fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut
         );
     }
     let mut disabled = with(DELETION, false);
-    disabled.retain(|broker| setting(broker, READ_ONLY) != Some(true));
+    disabled
+        .retain(|broker| has_remote_storage(broker) && setting(broker, READ_ONLY) != Some(true));
     let Some(first) = disabled.first() else {
         return;
     };

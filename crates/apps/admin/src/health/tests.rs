@@ -39,6 +39,7 @@ fn cluster(nodes: i32) -> Snapshot {
         configs: Ok(Configs::default()),
         log_dirs: Ok(vec![dir.clone()]),
         remote_failure: None,
+        backup: Default::default(),
     };
     let voter = |replica_id| ReplicaState {
         replica_id,
@@ -119,6 +120,35 @@ fn assert_findings(report: &Report, prefixes: &[&str]) {
         all_match && report.findings.len() == prefixes.len(),
         "{report:#?}"
     );
+}
+
+#[test]
+fn a_backup_is_healthy_only_if_it_is_recent_and_every_broker_writes_its_part() {
+    let mut snapshot = cluster(3);
+    for id in [2, 3] {
+        let interval = config("remote.storage.backup.interval.ms", "60000");
+        broker(&mut snapshot, id).configs = Ok(interval);
+    }
+    assert_findings(&checked(&snapshot), &["Broker 1 writes no backups"]);
+    broker(&mut snapshot, 1).configs = broker(&mut snapshot, 2).configs.clone();
+    assert_eq!(checked(&snapshot).unchecked[0].about, "backups");
+    broker(&mut snapshot, 1).backup.age_ms = Some(300_000);
+    let old = "There has been no complete backup for 300 s";
+    assert_findings(&checked(&snapshot), &[old]);
+    broker(&mut snapshot, 2).backup.age_ms = Some(100_000);
+    assert!(checked(&snapshot).is_healthy());
+    broker(&mut snapshot, 3).backup.second_writer = Some("a copy".into());
+    assert_findings(&checked(&snapshot), &["Remote storage has a second writer"]);
+}
+
+#[test]
+fn stray_logs_are_a_problem_after_a_recovery() {
+    let mut snapshot = cluster(3);
+    dir(&mut snapshot, 2).strays = 2;
+    assert_findings(&checked(&snapshot), &["No topic claims 2 directories"]);
+    assert!(checked(&snapshot).is_healthy());
+    snapshot.quorum.as_mut().unwrap().leader_epoch = 10_000_005;
+    assert!(!checked(&snapshot).is_healthy());
 }
 
 #[test]

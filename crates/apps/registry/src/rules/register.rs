@@ -442,7 +442,7 @@ impl State {
                 let known = self
                     .ids_in(context, definition.guid())
                     .rfind(|id| is_same(*id) == Some(true));
-                let id = known.or(self.max_id(context).checked_add(1));
+                let id = known.or(self.max_id(context).max(self.id_floor).checked_add(1));
                 id.ok_or_else(|| {
                     Error::NotPermitted(format!("The context {context} has no ids left"))
                 })

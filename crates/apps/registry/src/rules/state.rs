@@ -87,6 +87,8 @@ pub struct State {
     pub(super) referrers: OrdMap<Place, BTreeSet<Place>>,
     pub(super) configs: OrdMap<String, Config>,
     pub(super) modes: OrdMap<String, Mode>,
+    /// No context assigns an id up to this one. See [`State::skip_ids`].
+    pub(super) id_floor: i32,
     /// The bytes of keys that another registry spelled differently. A delete needs a tombstone for each spelling.
     spellings: OrdMap<Key, Vec<Box<[u8]>>>,
 }
@@ -198,8 +200,22 @@ impl State {
         context.max_id = context.max_id.max(id);
     }
 
+    /// Prevents the next `count` ids from being assigned, also in contexts that are not known.
+    pub fn skip_ids(&mut self, count: i32) {
+        let used = self.contexts.values().map(|context| context.max_id);
+        // Imported ids can be close to the limit, and must not use up the ids of other contexts.
+        let highest = used.filter(|id| *id < i32::MAX / 2).max().unwrap_or(0);
+        self.id_floor = highest.max(self.id_floor).saturating_add(count);
+        for context in self.contexts.values_mut() {
+            if context.max_id >= i32::MAX / 2 {
+                context.max_id = context.max_id.checked_add(count).unwrap_or(context.max_id);
+            }
+        }
+    }
+
     /// Prevents the ids that `earlier` has seen from being assigned.
     pub fn reserve_ids_of(&mut self, earlier: &State) {
+        self.id_floor = self.id_floor.max(earlier.id_floor);
         for (name, context) in &earlier.contexts {
             self.reserve_id(name, context.max_id);
         }

@@ -12,6 +12,10 @@ use crate::rules::{Options, Record, State};
 
 /// Other registries skip a `NOOP` record.
 const WRITER_KEY: &[u8] = br#"{"keytype":"NOOP","subject":"__milena_writer","magic":0}"#;
+/// A restore or a quorum recovery advances each leader epoch by at least this much, which elections never do.
+const RECOVERY_EPOCHS: i32 = 1_000_000;
+/// The ids that are skipped for each such step, because the lost end of the topic may have assigned them.
+const RECOVERY_IDS: i32 = 100_000;
 const RECEIPTS_MAX: usize = 256;
 /// Further skipped records are logged at the debug level.
 const WARNINGS_MAX: u64 = 100;
@@ -69,6 +73,7 @@ pub struct Snapshot {
     /// The timestamp of the last record of Redpanda's registry.
     pub redpanda_wrote: Option<i64>,
     skipped: u64,
+    leader_epoch: i32,
 }
 
 pub fn digest(records: &[Record]) -> u64 {
@@ -96,12 +101,24 @@ impl Snapshot {
         self.state.reserve_ids_of(&earlier.state);
     }
 
+    /// Skips ids if a restore or a quorum recovery lies between the last batch and this leader epoch.
+    pub fn skip_lost_ids(&mut self, leader_epoch: i32) {
+        // The last batch may have a later epoch than the metadata that was recovered, so half a step is enough.
+        let jump = leader_epoch.saturating_sub(self.leader_epoch);
+        let steps = jump.saturating_add(RECOVERY_EPOCHS / 2) / RECOVERY_EPOCHS;
+        if steps > 0 {
+            self.state.skip_ids(steps * RECOVERY_IDS);
+        }
+        self.leader_epoch = self.leader_epoch.max(leader_epoch);
+    }
+
     /// Applies a batch. If it cannot be read, nothing changes, because skipping it could reassign its ids.
     pub fn replay(&mut self, batch: &Batch) -> Result<(), String> {
         let header = batch.header();
         batch.check_crc().map_err(|error| error.to_string())?;
         let records: Result<Vec<_>, _> = batch.records(Limits::default()).collect();
         let records = records.map_err(|error| error.to_string())?;
+        self.skip_lost_ids(header.leader_epoch().0);
         let is_ours = header.has_producer_id() && header.producer_id() == PRODUCER_ID;
         let (mut replayed, mut is_applied) = (Vec::new(), true);
         for record in records {

@@ -169,7 +169,10 @@ async fn follow(
         match read_more(&mut topic, settings, &mut snapshot).await {
             Ok(true) => {
                 failures = 0;
-                publisher.send_replace(Arc::new(snapshot.clone()));
+                // No batch shows the current epoch until the first change has been appended.
+                let mut published = snapshot.clone();
+                published.skip_lost_ids(topic.leader_epoch());
+                publisher.send_replace(Arc::new(published));
             }
             Ok(false) => exists.notified().await,
             Err(error) => {

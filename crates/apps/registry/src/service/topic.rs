@@ -132,6 +132,12 @@ impl Topic {
         Ok((id, Target::Node(self.client.leader(&self.name, 0)?.node)))
     }
 
+    /// The leader epoch in the last metadata, or -1.
+    pub fn leader_epoch(&self) -> i32 {
+        let leader = self.client.leader(&self.name, 0);
+        leader.map_or(-1, |leader| leader.epoch)
+    }
+
     /// Returns the offset for [`EARLIEST`] or [`LATEST`].
     pub async fn offset(&mut self, which: i64) -> Result<i64, Error> {
         let asked = BTreeMap::from([((self.name.clone(), 0), which)]);

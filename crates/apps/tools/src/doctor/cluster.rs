@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use milena_admin::Snapshot;
+use milena_admin::snapshot::Quorum;
 use milena_client::{Address, Client, ClientConfig, Connection, Error, port_mismatch};
 use milena_protocol::Request;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-use super::checks::transactions;
+use super::checks::{quorums, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
 use crate::connect::{self, Properties};
@@ -31,6 +32,8 @@ pub struct Cluster {
     /// The addresses that its host name resolves to.
     pub bootstrap_ips: Vec<IpAddr>,
     pub snapshot: Snapshot,
+    /// The quorums that other addresses of this cluster report.
+    pub other_quorums: Vec<(Address, Quorum)>,
     /// By broker id, for the brokers that the snapshot reached.
     pub probes: BTreeMap<i32, Probe>,
     /// Transactions that have been open for too long and that no coordinator knows.
@@ -97,13 +100,18 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         let led = probe::LedPartitions::of(&snapshot, broker.id);
         probing.spawn(probe::run(settings.clone(), broker.clone(), led, deadline));
     }
-    let (probes, bootstrap_ips) = tokio::join!(probing.join_all(), resolve(&bootstrap, deadline));
+    let (probes, bootstrap_ips, other_quorums) = tokio::join!(
+        probing.join_all(),
+        resolve(&bootstrap, deadline),
+        quorums::describe_others(&snapshot, &bootstrap, &settings.config, deadline)
+    );
     let probes: BTreeMap<i32, Probe> = probes.into_iter().collect();
     let hanging = transactions::confirm(&snapshot, &probes, Instant::now() + PROBE_TIMEOUT).await;
     Ok(Cluster {
         bootstrap,
         bootstrap_ips,
         snapshot,
+        other_quorums,
         probes,
         hanging,
     })
@@ -171,7 +179,7 @@ pub async fn open(
 impl Cluster {
     /// Healthy nodes that are both brokers and controllers.
     pub fn healthy(nodes: i32) -> Cluster {
-        use milena_admin::snapshot::{Broker, Quorum, ReplicaState};
+        use milena_admin::snapshot::{Broker, ReplicaState};
         let taken_ms = 1_700_000_000_000;
         let voter = |replica_id| ReplicaState {
             replica_id,
@@ -187,6 +195,7 @@ impl Cluster {
             configs: Ok(Default::default()),
             log_dirs: Ok(Vec::new()),
             remote_failure: None,
+            backup: Default::default(),
         };
         let probe = || Probe {
             connection: None,
@@ -213,6 +222,7 @@ impl Cluster {
                 }),
                 features: BTreeMap::new(),
             },
+            other_quorums: Vec::new(),
             probes: (1..=nodes).map(|id| (id, probe())).collect(),
             hanging: Ok(Vec::new()),
         }

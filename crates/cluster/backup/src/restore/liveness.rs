@@ -5,10 +5,9 @@ use std::time::Duration;
 use milena_base::Timestamp;
 use milena_tiered::RemoteStorage;
 
-use super::{Plan, refuse};
+use super::{Backup, refuse};
 use crate::Error;
 use crate::blobs::Heartbeat;
-use crate::layout::{Layout, list};
 
 /// An older heartbeat needs no second look. This allows for clocks that differ.
 const RECENT_MS: i64 = 3_600_000;
@@ -17,32 +16,35 @@ const UNOBSERVED_MS: i64 = 120_000;
 /// Added to two periods, for a slow store.
 const MARGIN: Duration = Duration::from_secs(2);
 
-/// A damaged heartbeat is `None`. It must not prevent a restore, and a running broker replaces it.
-pub(super) async fn heartbeats(
+/// Waits for two periods after a recent heartbeat, and returns a generation that has written another.
+pub(super) async fn running<'a>(
     storage: &RemoteStorage,
-    layout: &Layout,
-) -> Result<Vec<Option<Heartbeat>>, Error> {
-    let mut heartbeats = Vec::new();
-    for object in list(storage, &layout.heartbeats_dir()).await? {
-        heartbeats.push(match Heartbeat::read(storage, &object.key).await {
-            Err(error) if error.is_damage() => None,
-            read => Some(read?),
-        });
+    backups: &'a [Backup],
+) -> Result<Option<&'a Backup>, Error> {
+    let now = storage.runtime().now().wall;
+    let waits = backups.iter().map(|backup| wait(&backup.heartbeats, now));
+    let longest = waits.max().unwrap_or_default();
+    storage.runtime().sleep(longest).await;
+    for backup in backups {
+        if Heartbeat::all(storage, &backup.layout).await? != backup.heartbeats {
+            return Ok(Some(backup));
+        }
     }
-    Ok(heartbeats)
+    Ok(None)
 }
 
-/// Waits for two periods after a recent heartbeat, and fails if there is another.
-pub(super) async fn require_stopped(storage: &RemoteStorage, plan: &Plan) -> Result<(), Error> {
-    let now = storage.runtime().now().wall;
-    storage.runtime().sleep(wait(&plan.heartbeats, now)).await;
-    if heartbeats(storage, &plan.layout).await? == plan.heartbeats {
-        return Ok(());
+/// Generations share their remote segments, so none of them may be running.
+pub(super) async fn require_stopped(
+    storage: &RemoteStorage,
+    backups: &[Backup],
+) -> Result<(), Error> {
+    match running(storage, backups).await? {
+        None => Ok(()),
+        Some(backup) => refuse(format!(
+            "cluster {} is still writing to this bucket, in generation {}: stop it, or restore a copy with --read-only",
+            backup.cluster_id, backup.generation.id
+        )),
     }
-    refuse(format!(
-        "cluster {} is still writing to this bucket: stop it, or restore a copy with --read-only",
-        plan.cluster_id
-    ))
 }
 
 fn wait(heartbeats: &[Option<Heartbeat>], now: Timestamp) -> Duration {

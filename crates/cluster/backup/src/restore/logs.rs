@@ -12,6 +12,7 @@ use milena_records::{BatchBuilder, Compression, ControlType, NewRecord, ValidBat
 use milena_tiered::catalog::{self, MetadataRecord, partition_for};
 use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
+use super::assignment::BROKER_EPOCH;
 use super::offsets::StoredOffsets;
 use super::{PartitionPlan, Plan, Source};
 use crate::Error;
@@ -19,6 +20,8 @@ use crate::blobs::Input;
 
 const SEGMENT_BYTES: u32 = 100 << 20;
 const BATCH_BYTES: usize = 256 << 10;
+
+type KeyAndValue = (Option<Bytes>, Option<Bytes>);
 
 pub(super) async fn write_all(
     storage: &RemoteStorage,
@@ -38,11 +41,18 @@ pub(super) async fn write_all(
         let (at, now) = (number % dirs.len(), storage.runtime().now());
         let mut log = NewLog::create(disk, &dirs[at], &name, (*id, partition), now)?;
         let mut stored = StoredOffsets::new(topic, plan);
-        for piece in &partition.pieces {
-            let input = Input::open(storage, &plan.layout.piece(*id, piece)).await?;
+        for (at, piece) in partition.pieces.iter().enumerate() {
+            // The lost records may have aborted a transaction, which a later marker would commit.
+            if let Some(before) = partition.pieces[..at]
+                .last()
+                .filter(|it| it.to < piece.from)
+            {
+                log.abort_transactions(before.last_epoch, piece.from, &mut stored)?;
+            }
+            let input = Input::open(storage, &plan.backup.layout.piece(*id, piece)).await?;
             log.copy(input, &mut stored).await?;
         }
-        log.abort_transactions()?;
+        log.abort_transactions(log.epoch, Offset::MAX, &mut stored)?;
         log.append(stored.corrections())?;
         if topic == catalog::TOPIC {
             for segment in segments.remove(&id.partition).unwrap_or_default() {
@@ -58,11 +68,12 @@ pub(super) async fn write_all(
         dir.write_high_watermarks(ends()).map_err(Error::local)?;
         dir.write_log_starts(starts).map_err(Error::local)?;
         dir.sync_names().map_err(Error::local)?;
+        let marked = dir.write_clean_shutdown(BROKER_EPOCH);
+        marked.map_err(Error::local)?;
     }
     Ok(())
 }
 
-/// Segments outside of a restored log are recorded too, so that they are deleted once deletion is enabled.
 fn segments_by_metadata_partition(
     plan: &Plan,
 ) -> Result<BTreeMap<i32, Vec<&SegmentMetadata>>, Error> {
@@ -88,11 +99,11 @@ fn segments_by_metadata_partition(
     Ok(segments)
 }
 
-fn segment_records(segment: &SegmentMetadata) -> Result<Vec<(Option<Bytes>, Bytes)>, Error> {
+fn segment_records(segment: &SegmentMetadata) -> Result<Vec<KeyAndValue>, Error> {
     let record = |state| {
         let record =
             MetadataRecord::transition(segment, state, segment.broker, segment.event_timestamp);
-        Ok((None, record.encode().map_err(Error::local)?))
+        Ok((None, Some(record.encode().map_err(Error::local)?)))
     };
     [SegmentState::CopyStarted, SegmentState::CopyFinished]
         .into_iter()
@@ -170,13 +181,20 @@ impl NewLog {
         Ok(())
     }
 
-    fn abort_transactions(&mut self) -> Result<(), Error> {
+    /// Aborts the open transactions, as far as their markers fit below `bound`.
+    fn abort_transactions(
+        &mut self,
+        epoch: Epoch,
+        bound: Offset,
+        stored: &mut StoredOffsets<'_>,
+    ) -> Result<(), Error> {
         let producers = self.log.active_producers();
         let open: Vec<_> = producers
             .filter(|entry| entry.txn_first_offset.is_some())
             .cloned()
             .collect();
-        for entry in open {
+        let free = (bound - self.log.log_end()).max(0) as usize;
+        for entry in open.into_iter().take(free) {
             let marker = marker_batch(
                 ControlType::Abort,
                 entry.producer_id,
@@ -184,35 +202,37 @@ impl NewLog {
                 entry.coordinator_epoch.max(0),
                 self.now.wall,
             );
-            self.append_batch(marker.map_err(Error::local)?)?;
+            let marker = marker.map_err(Error::local)?;
+            stored.replay(&marker)?;
+            self.append_batch(marker, epoch)?;
         }
         Ok(())
     }
 
-    fn append(&mut self, records: Vec<(Option<Bytes>, Bytes)>) -> Result<(), Error> {
+    fn append(&mut self, records: Vec<KeyAndValue>) -> Result<(), Error> {
         let mut builder = BatchBuilder::new(Compression::None);
         for (key, value) in &records {
             let record = NewRecord {
                 timestamp: self.now.wall,
                 key: key.as_deref(),
-                value: Some(value),
+                value: value.as_deref(),
                 headers: &[],
             };
             builder.append(record).map_err(Error::local)?;
             if builder.written_bytes() >= BATCH_BYTES {
-                self.append_batch(builder.build())?;
+                self.append_batch(builder.build(), self.epoch)?;
                 builder = BatchBuilder::new(Compression::None);
             }
         }
         if builder.is_empty() {
             Ok(())
         } else {
-            self.append_batch(builder.build())
+            self.append_batch(builder.build(), self.epoch)
         }
     }
 
-    fn append_batch(&mut self, mut batch: ValidBatch) -> Result<(), Error> {
-        batch.stamp(self.log.log_end(), self.epoch, None);
+    fn append_batch(&mut self, mut batch: ValidBatch, epoch: Epoch) -> Result<(), Error> {
+        batch.stamp(self.log.log_end(), epoch, None);
         self.log
             .append_as_follower(&[batch], self.now)
             .map_err(Error::local)?;

@@ -4,10 +4,15 @@
 //! tiered partition copies nothing. One controller receives the metadata and is the only voter. Both can be one node.
 
 mod assignment;
+mod generations;
 mod liveness;
 mod logs;
 mod offsets;
+mod ownership;
 mod plan;
+mod removal;
+mod segments;
+mod takeover;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,16 +22,18 @@ use milena_config::NodeConfig;
 use milena_disk::Disk;
 use milena_log::LogDir;
 use milena_log::meta_properties::MetaProperties;
-use milena_metadata::{ConfigResource, Image};
-use milena_node_dirs::recovery::{REMOTE_DELETION, RestoredQuorum};
-use milena_protocol::{ConfigRecord, MetadataRecord};
+use milena_node_dirs::recovery::{
+    Generation, Origin, REMOTE_READ_ONLY, RestoredQuorum, StoreAccess,
+};
 use milena_tiered::RemoteStorage;
 
-pub use plan::{PartitionPlan, Plan, Source};
+pub use generations::{Backup, choose};
+pub use offsets::DroppedOffsets;
+pub use plan::{Findings, PartitionPlan, Plan, Source};
+pub use removal::remove;
+pub use takeover::Takeover;
 
 use crate::Error;
-
-const READ_ONLY: &str = "remote.storage.read.only";
 
 /// What the operator has chosen.
 #[derive(Clone, Debug)]
@@ -35,6 +42,10 @@ pub struct Target {
     pub brokers: Vec<i32>,
     /// Whether the new cluster is a copy that changes nothing in the bucket.
     pub is_read_only: bool,
+    /// Whether to restore despite the losses that the plan has found.
+    pub accepts_loss: bool,
+    /// Whether to restore a generation that was restored before.
+    pub is_repeated: bool,
 }
 
 impl Target {
@@ -78,15 +89,17 @@ impl Target {
         Ok(Target {
             brokers,
             is_read_only,
+            accepts_loss: false,
+            is_repeated: false,
         })
     }
 
     /// A copy gets another id, so that its nodes can never join the original. Each run derives the same one.
     pub fn cluster_id(&self, plan: &Plan) -> String {
         if !self.is_read_only {
-            return plan.cluster_id.clone();
+            return plan.backup.cluster_id.clone();
         }
-        let seed = plan.cluster_id.bytes().fold(0, |seed: u64, byte| {
+        let seed = plan.backup.cluster_id.bytes().fold(0, |seed: u64, byte| {
             Prng::new(seed ^ u64::from(byte)).next_u64()
         });
         Uuid::random(&mut Prng::new(seed)).to_string()
@@ -117,24 +130,37 @@ pub async fn restore(
     let quorum = quorum
         .transpose()
         .map_err(|why| Error::Refused(why.to_string()))?;
+    if !plan.findings.losses.is_empty() && !target.accepts_loss {
+        return refuse(
+            "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",
+        );
+    }
+    let is_writable = !target.is_read_only && !config.boolean(REMOTE_READ_ONLY);
+    let takeover = Takeover::new(storage, &plan.backup, config, target.is_repeated);
+    if is_writable {
+        takeover.check().await?;
+    }
     if !target.is_read_only {
-        liveness::require_stopped(storage, plan).await?;
+        liveness::require_stopped(storage, &plan.backups).await?;
     }
     if config.is_broker() {
-        let log_dirs = &dirs[..config.log_dirs().len()];
-        logs::write_all(storage, plan, &disk, log_dirs).await?;
-        for dir in log_dirs {
-            dir.write_clean_shutdown(assignment::BROKER_EPOCH)
-                .map_err(Error::local)?;
-        }
+        logs::write_all(storage, plan, &disk, &dirs[..config.log_dirs().len()]).await?;
     }
     let now = storage.runtime().now().wall;
     if let Some(quorum) = quorum {
-        let mut image = assignment::assign(plan, &target.brokers)?;
-        protect_bucket(&mut image, target.is_read_only)?;
+        let image = assignment::assign(plan, &target.brokers)?;
+        let parent = Some(plan.backup.generation.id.as_str());
+        let generation = Generation::new(prng.next_u64(), Origin::Restored, parent, now);
+        let access = StoreAccess {
+            generation: Some(generation),
+            is_read_only: !is_writable,
+        };
         quorum
-            .write(disk, image, target.brokers[0], now)
+            .write(disk, image, target.brokers[0], &access, now)
             .map_err(Error::local)?;
+    }
+    if is_writable {
+        takeover.begin().await?;
     }
     for (dir, id) in dirs.iter_mut().zip(ids) {
         let meta = MetaProperties {
@@ -145,33 +171,8 @@ pub async fn restore(
         };
         dir.write_meta(meta, now).map_err(Error::local)?;
     }
-    Ok(())
-}
-
-/// Disables deletions, and for a copy all writes. The values of single brokers would override these, so they are
-/// removed. Writes are never enabled here, because that would override a properties file that disables them.
-fn protect_bucket(image: &mut Image, is_read_only: bool) -> Result<(), Error> {
-    let record = |broker: &str, key: &'static str, value: Option<&'static str>| {
-        MetadataRecord::Config(ConfigRecord {
-            resource_type: ConfigResource::BROKER,
-            resource_name: broker.to_owned().into(),
-            name: key.into(),
-            value: value.map(Into::into),
-        })
-    };
-    let mut records = Vec::new();
-    for (resource, _) in image.configs.iter() {
-        if resource.kind == ConfigResource::BROKER {
-            records
-                .extend([REMOTE_DELETION, READ_ONLY].map(|key| record(&resource.name, key, None)));
-        }
-    }
-    records.push(record("", REMOTE_DELETION, Some("false")));
-    if is_read_only {
-        records.push(record("", READ_ONLY, Some("true")));
-    }
-    for record in &records {
-        image.replay(record).map_err(Error::local)?;
+    if is_writable {
+        takeover.complete().await?;
     }
     Ok(())
 }
@@ -204,46 +205,4 @@ fn lock_empty_dirs(disk: &Arc<dyn Disk>, config: &NodeConfig) -> Result<Vec<LogD
         }
     };
     paths.iter().map(lock).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The dynamic configs that are restored if broker 1 had values of its own.
-    fn restored(is_read_only: bool) -> Vec<(String, &'static str, String)> {
-        let mut image = Image::default();
-        for (key, value) in [(READ_ONLY, "false"), (REMOTE_DELETION, "true")] {
-            let record = MetadataRecord::Config(ConfigRecord {
-                resource_type: ConfigResource::BROKER,
-                resource_name: "1".into(),
-                name: key.into(),
-                value: Some(value.into()),
-            });
-            image.replay(&record).unwrap();
-        }
-        protect_bucket(&mut image, is_read_only).unwrap();
-        let mut found = Vec::new();
-        for (resource, _) in image.configs.iter() {
-            for key in [REMOTE_DELETION, READ_ONLY] {
-                let value = image.configs.value(resource, key);
-                found
-                    .extend(value.map(|value| (resource.name.to_string(), key, value.to_string())));
-            }
-        }
-        found
-    }
-
-    #[test]
-    fn no_restored_config_allows_a_write_or_a_deletion() {
-        let default = |key, value: &str| (String::new(), key, value.to_owned());
-        assert_eq!(
-            restored(true),
-            [
-                default(REMOTE_DELETION, "false"),
-                default(READ_ONLY, "true")
-            ]
-        );
-        assert_eq!(restored(false), [default(REMOTE_DELETION, "false")]);
-    }
 }

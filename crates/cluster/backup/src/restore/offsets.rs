@@ -1,7 +1,8 @@
 //! Moves the offsets of groups into the restored logs. A group whose offset is beyond the end would skip the records
-//! that are written there next.
+//! that are written there next. So would a group with an offset for a partition that is not restored, once that
+//! partition is created again. Such an offset is dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use milena_base::{TopicIdPartition, Uuid};
@@ -14,14 +15,27 @@ use milena_records::{ControlType, Limits, ValidBatch};
 use super::{Plan, Source};
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
-/// A key, and the value that corrects it if one is needed.
-type Correction = (Bytes, Option<Bytes>);
+/// A key, and its correction if one is needed.
+type Correction = (Bytes, Option<Change>);
+
+#[derive(Clone)]
+enum Change {
+    Replace(Bytes),
+    Drop(DroppedOffsets),
+}
+
+/// The offsets of a group for partitions of a topic that are not restored.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DroppedOffsets {
+    pub group: String,
+    pub topic: String,
+}
 
 /// Follows the records of a coordinator's partition, and ignores those of other topics.
 pub(super) struct StoredOffsets<'a> {
     topic: &'a str,
     plan: &'a Plan,
-    corrections: BTreeMap<Bytes, Bytes>,
+    corrections: BTreeMap<Bytes, Change>,
     /// The offset commits of open transactions, by producer id.
     pending: BTreeMap<i64, Vec<Correction>>,
     /// The snapshot of each share partition without its batches, and the offset after the last acknowledged record.
@@ -95,15 +109,27 @@ impl<'a> StoredOffsets<'a> {
         (offset > log.end.0 || is_below).then_some(log.end.0)
     }
 
-    fn corrected_commit(&self, key: &Bytes, value: &Bytes) -> Option<Bytes> {
+    fn corrected_commit(&self, key: &Bytes, value: &Bytes) -> Option<Change> {
         let key = GroupCoordinatorKey::decode(key).ok()?;
-        let (topic, partition) = match &key {
-            GroupCoordinatorKey::OffsetCommit(key) => (&key.topic, key.partition),
-            GroupCoordinatorKey::LegacyOffsetCommit(key) => (&key.topic, key.partition),
+        let (group, topic, partition) = match &key {
+            GroupCoordinatorKey::OffsetCommit(key) => (&key.group, &key.topic, key.partition),
+            GroupCoordinatorKey::LegacyOffsetCommit(key) => (&key.group, &key.topic, key.partition),
             _ => return None,
         };
-        let topic_id = self.plan.image.topics.id(topic)?;
         let (mut value, version) = GroupCoordinatorValue::decode(key.type_id(), value).ok()?;
+        let committed_id = match &value {
+            GroupCoordinatorValue::OffsetCommit(commit) => commit.topic_id,
+            _ => Uuid::ZERO,
+        };
+        let topics = &self.plan.image.topics;
+        let is_restored = |id: &Uuid| {
+            topics.partition(*id, partition).is_some()
+                && (committed_id.is_zero() || committed_id == *id)
+        };
+        let Some(topic_id) = topics.id(topic).filter(is_restored) else {
+            let (group, topic) = (group.to_string(), topic.to_string());
+            return Some(Change::Drop(DroppedOffsets { group, topic }));
+        };
         match &mut value {
             GroupCoordinatorValue::OffsetCommit(commit) => {
                 commit.offset = self.clamped(topic_id, partition, commit.offset)?;
@@ -114,7 +140,7 @@ impl<'a> StoredOffsets<'a> {
             }
             _ => return None,
         }
-        value.encode(version).ok()
+        value.encode(version).ok().map(Change::Replace)
     }
 
     /// Like the coordinator, this skips records that it cannot parse.
@@ -178,12 +204,24 @@ impl<'a> StoredOffsets<'a> {
         key.encode().ok().zip(value.encode(0).ok())
     }
 
+    pub fn dropped(&self) -> BTreeSet<DroppedOffsets> {
+        let dropped = self.corrections.values().filter_map(|change| match change {
+            Change::Drop(dropped) => Some(dropped.clone()),
+            Change::Replace(_) => None,
+        });
+        dropped.collect()
+    }
+
     /// The keys and values to append.
-    pub fn corrections(&self) -> Vec<(Option<Bytes>, Bytes)> {
+    pub fn corrections(&self) -> Vec<(Option<Bytes>, Option<Bytes>)> {
+        let commits = self.corrections.iter().map(|(key, change)| match change {
+            Change::Replace(value) => (Some(key.clone()), Some(value.clone())),
+            Change::Drop(_) => (Some(key.clone()), None),
+        });
         let shares = self.shares.iter();
         let shares =
             shares.filter_map(|(id, (snapshot, reach))| self.corrected_share(id, snapshot, *reach));
-        let all = self.corrections.clone().into_iter().chain(shares);
-        all.map(|(key, value)| (Some(key), value)).collect()
+        let shares = shares.map(|(key, value)| (Some(key), Some(value)));
+        commits.chain(shares).collect()
     }
 }

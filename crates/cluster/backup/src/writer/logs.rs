@@ -6,53 +6,72 @@ use milena_log::{LogReader, ReadError};
 use milena_records::check_replicated;
 use milena_tiered::storage::BlobWriter;
 
-use super::{Host, LedPartition, Progress, Settings, Writer};
+use super::{Host, LedPartition, Progress, Round};
 use crate::Error;
-use crate::blobs;
+use crate::blobs::{self, Stored};
 use crate::layout::{Piece, current_chain};
+use crate::proof::Superseded;
 
 const READ_BYTES: u32 = 1 << 20;
 const CHAIN_PIECES_MAX: usize = 500;
 /// A chain is replaced when its further pieces are larger than both this and its first piece.
 const CHAIN_GROWTH_MIN: u64 = 1 << 20;
 
-impl<H: Host> Writer<H> {
+/// The result of backing up a log.
+pub(super) enum Outcome {
+    Current,
+    /// The log has lost records that the generation holds, so it must not replace them.
+    Truncated,
+}
+
+impl<H: Host> Round<'_, H> {
     pub(super) async fn back_up_log(
         &self,
         id: TopicIdPartition,
         led: &LedPartition,
-        settings: Settings,
         progress: &mut Progress,
-    ) -> Result<(), Error> {
+    ) -> Result<Outcome, Error> {
         let (now, end) = (self.now(), led.high_watermark);
         let known = progress.get(&id).copied();
         if end > led.reader.log_start() && known.is_none_or(|(_, to)| to != end) {
-            let mut listed = self
-                .layout
-                .pieces(&self.storage, &self.layout.partition_dir(id))
-                .await?;
+            let dir = self.layout.partition_dir(id);
+            let mut listed = self.layout.pieces(self.storage, &dir).await?;
             let pieces = listed.remove(&id).unwrap_or_default();
             let chain = current_chain(&pieces);
-            let current = match chain.last() {
+            let (current, stored) = match chain.last() {
                 // The high watermark of a new leader is briefly lower than that of the previous one.
-                Some(last) if last.to >= end && is_prefix_of(last, &led.reader) => last.chain,
-                Some(last) if can_extend(&chain, led, known, now) => {
-                    self.extend(id, led, last).await?.chain
+                Some(last) if last.to >= end && is_prefix_of(last, &led.reader) => {
+                    (last.chain, None)
                 }
-                last => self.begin_chain(id, led, last).await?,
+                Some(last) if can_extend(&chain, led, known, now) => {
+                    (last.chain, Some(self.extend(id, led, last).await?))
+                }
+                Some(last) if is_lost(last, led)? => return Ok(Outcome::Truncated),
+                last => {
+                    let (chain, stored) = self.begin_chain(id, led, last).await?;
+                    (chain, Some(stored))
+                }
             };
-            let is_outdated = |piece: &&Piece| settings.may_delete && piece.chain < current;
-            for piece in pieces.iter().filter(is_outdated) {
-                self.storage
-                    .store()
-                    .delete(
-                        &self.layout.piece(id, piece),
-                        &super::Superseded(&self.layout.partition_dir(id)),
-                    )
+            if let Some(proof) = stored.and_then(|stored| self.supersede(&stored)) {
+                self.delete_older_chains(id, &pieces, current, &proof)
                     .await?;
             }
         }
         progress.insert(id, (now, end));
+        Ok(Outcome::Current)
+    }
+
+    async fn delete_older_chains(
+        &self,
+        id: TopicIdPartition,
+        pieces: &[Piece],
+        current: (Epoch, Timestamp),
+        proof: &Superseded<'_>,
+    ) -> Result<(), Error> {
+        for piece in pieces.iter().filter(|piece| piece.chain < current) {
+            let key = self.layout.piece(id, piece);
+            proof.delete(self.storage, &key).await?;
+        }
         Ok(())
     }
 
@@ -61,26 +80,17 @@ impl<H: Host> Writer<H> {
         id: TopicIdPartition,
         led: &LedPartition,
         previous: Option<&Piece>,
-    ) -> Result<(Epoch, Timestamp), Error> {
+    ) -> Result<((Epoch, Timestamp), Stored), Error> {
         let time = self.time_after(previous);
-        let first = self
-            .write_piece(
-                id,
-                led,
-                (led.leader_epoch, time),
-                led.reader.log_start(),
-                time,
-            )
-            .await?;
+        let (chain, from) = ((led.leader_epoch, time), led.reader.log_start());
+        let (first, stored) = self.write_piece(id, led, chain, from, time).await?;
         // During a long copy, the cleaner may have removed records in favor of ones that were appended since.
-        if let Some(led) = self
-            .host
-            .led(id)
-            .filter(|led| led.high_watermark > first.to)
-        {
-            self.extend(id, &led, &first).await?;
+        match self.host.led(id) {
+            Some(led) if led.high_watermark > first.to => {
+                Ok((chain, self.extend(id, &led, &first).await?))
+            }
+            _ => Ok((chain, stored)),
         }
-        Ok(first.chain)
     }
 
     async fn extend(
@@ -88,9 +98,10 @@ impl<H: Host> Writer<H> {
         id: TopicIdPartition,
         led: &LedPartition,
         last: &Piece,
-    ) -> Result<Piece, Error> {
-        self.write_piece(id, led, last.chain, last.to, self.time_after(Some(last)))
-            .await
+    ) -> Result<Stored, Error> {
+        let time = self.time_after(Some(last));
+        let written = self.write_piece(id, led, last.chain, last.to, time);
+        Ok(written.await?.1)
     }
 
     /// Times order the chains and identify their first pieces, so they increase even if the clock does not.
@@ -106,7 +117,7 @@ impl<H: Host> Writer<H> {
         chain: (Epoch, Timestamp),
         from: Offset,
         time: Timestamp,
-    ) -> Result<Piece, Error> {
+    ) -> Result<(Piece, Stored), Error> {
         let to = led.high_watermark;
         let last_epoch = epoch_before(&led.reader, to);
         let piece = Piece {
@@ -133,8 +144,7 @@ impl<H: Host> Writer<H> {
                 "the leader of {partition} changed during its backup"
             )));
         }
-        blobs::close(blob, written).await?;
-        Ok(piece)
+        Ok((piece, blobs::close(blob, written).await?))
     }
 }
 
@@ -146,6 +156,20 @@ fn epoch_before(reader: &LogReader, offset: Offset) -> Epoch {
 fn is_prefix_of(piece: &Piece, reader: &LogReader) -> bool {
     (reader.log_start()..=reader.log_end()).contains(&(piece.to))
         && epoch_before(reader, piece.to) == piece.last_epoch
+}
+
+/// Whether the log lacks the end of its backup, although it has not deleted those records.
+fn is_lost(last: &Piece, led: &LedPartition) -> Result<bool, Error> {
+    if last.to <= led.reader.log_start() || is_prefix_of(last, &led.reader) {
+        return Ok(false);
+    }
+    if last.last_epoch.max(last.chain.0) > led.leader_epoch {
+        let partition = led.reader.partition();
+        return Err(Error::Local(format!(
+            "a later leader has backed up {partition}"
+        )));
+    }
+    Ok(true)
 }
 
 fn can_extend(

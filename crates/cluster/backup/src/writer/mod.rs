@@ -1,42 +1,57 @@
 //! Writes backups. Each broker backs up the partitions that it leads, and the one with the lowest id also backs up the
-//! metadata. Brokers need no coordination, because they never write the same key.
+//! metadata. They agree on their generation through the metadata, and never write the same key of a backup.
+//!
+//! A broker writes nothing to a generation that another history has written to. It requests a new generation instead,
+//! so both histories stay restorable.
 
+mod claims;
 mod logs;
+mod neighbors;
+mod round;
+mod schedule;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
+use milena_disk::Disk;
 use milena_log::LogReader;
 use milena_metadata::Image;
-use milena_tiered::{RemoteStorage, catalog};
+use milena_node_dirs::recovery::Generation;
+use milena_tiered::RemoteStorage;
 
-use crate::blobs::{self, Heartbeat, Position, Positions};
-use crate::layout::{Layout, list};
-use crate::{Error, SHARE_STATE_TOPIC};
+pub use claims::CHECKPOINT;
+pub(crate) use claims::SoleWriter;
+use round::Round;
 
-/// How often the configuration is read.
-const TICK: Duration = Duration::from_millis(250);
-const RETRY_INTERVAL: Duration = Duration::from_secs(30);
-const METADATA_BACKUPS_KEPT: usize = 10;
+use crate::Error;
+use crate::blobs::Heartbeat;
+use crate::layout::Layout;
+
 /// More than one broker writes heartbeats, because a dead broker stays unfenced in a cluster without a quorum.
 const HEARTBEAT_WRITERS: usize = 3;
-/// A restore aborts open transactions, so their coordinators must not complete them afterwards.
-const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The broker that a writer runs in.
 pub trait Host: Send + Sync {
     /// The current settings, or `None` while backups are disabled.
     fn settings(&self) -> Option<Settings>;
 
-    fn image(&self) -> Arc<Image>;
+    /// The metadata, if it has the registration of this process.
+    fn image(&self) -> Option<Arc<Image>>;
 
     /// The partition, if this broker leads it.
     fn led(&self, id: TopicIdPartition) -> Option<LedPartition>;
 
+    /// Requests that the controller record a generation. The result appears in the metadata.
+    fn propose(&self, generation: &Generation);
+
     /// Receives the result of each backup.
     fn report(&self, result: Result<(), Error>);
+
+    /// Receives the current state, or `None` while backups are disabled.
+    fn publish(&self, status: Option<Status>);
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +59,25 @@ pub struct Settings {
     pub interval: Duration,
     /// Whether outdated backups are deleted.
     pub may_delete: bool,
+}
+
+/// The state of the cluster's backups, as one broker sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    pub interval: Duration,
+    /// The time of the last complete backup. Without one, the time since which one is expected.
+    pub complete_at: Timestamp,
+    /// Describes another cluster that writes to the store. Nothing is deleted while there is one.
+    pub second_writer: Option<String>,
+}
+
+/// Identifies the broker that writes.
+pub struct Identity {
+    pub cluster_id: String,
+    pub node: i32,
+    pub disk: Arc<dyn Disk>,
+    /// The path of [`CHECKPOINT`].
+    pub checkpoint: PathBuf,
 }
 
 pub struct LedPartition {
@@ -54,21 +88,11 @@ pub struct LedPartition {
     pub delete_retention_ms: i64,
 }
 
-/// A newer backup has replaced the objects below this directory.
-struct Superseded<'a>(&'a str);
-
-impl milena_tiered::DeletionProof for Superseded<'_> {
-    fn covers(&self, key: &str) -> bool {
-        key.starts_with(self.0)
-    }
-}
-
 /// Writes one broker's part of the backups.
 struct Writer<H> {
     host: H,
     storage: Arc<RemoteStorage>,
-    layout: Layout,
-    node: i32,
+    identity: Identity,
 }
 
 /// For each log, when its backup was last known to be complete, and up to which offset.
@@ -97,195 +121,67 @@ impl Leadership {
 }
 
 /// Starts the tasks that write backups and heartbeats. They run until the runtime of `storage` stops.
-pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, cluster_id: &str, node: i32) {
+pub fn run(host: impl Host + 'static, storage: Arc<RemoteStorage>, identity: Identity) {
     let runtime = storage.runtime().clone();
-    let layout = Layout::new(&storage, cluster_id);
     let writer = Arc::new(Writer {
         host,
         storage,
-        layout,
-        node,
+        identity,
     });
     runtime.spawn(Box::pin(writer.clone().write_heartbeats()));
-    runtime.spawn(Box::pin(writer.write_backups()));
+    runtime.spawn(Box::pin(schedule::run(writer)));
 }
 
 impl<H: Host> Writer<H> {
-    fn now(&self) -> Timestamp {
-        self.storage.runtime().now().wall
+    fn layout(&self, generation: &Generation) -> Layout {
+        Layout::new(&self.storage, &self.identity.cluster_id, &generation.id)
+    }
+
+    fn suspend_deletions(&self, reason: Option<&str>) {
+        let gate = self.storage.gate();
+        gate.suspend_deletions(reason.map(str::to_owned));
     }
 
     /// This broker's place among the active brokers, by id.
     fn rank(&self, image: &Image) -> Option<usize> {
-        let mut active = image
-            .cluster
-            .brokers
-            .values()
-            .filter(|broker| broker.is_active());
-        active.position(|broker| broker.id == self.node)
+        let brokers = image.cluster.brokers.values();
+        let mut active = brokers.filter(|broker| broker.is_active());
+        active.position(|broker| broker.id == self.identity.node)
     }
 
     async fn write_heartbeats(self: Arc<Self>) {
-        let key = format!("{}{}", self.layout.heartbeats_dir(), self.node);
+        let runtime = self.storage.runtime();
         loop {
             let mut period = Heartbeat::PERIOD_MIN;
-            if let Some(settings) = self.host.settings()
+            if let Some((settings, image)) = self.host.settings().zip(self.host.image())
+                && self.storage.gate().may_write()
+                && let Some(generation) = Generation::of(&image)
                 && self
-                    .rank(&self.host.image())
+                    .rank(&image)
                     .is_some_and(|rank| rank < HEARTBEAT_WRITERS)
             {
                 period = settings
                     .interval
                     .clamp(Heartbeat::PERIOD_MIN, Heartbeat::PERIOD_MAX);
-                let heartbeat = Heartbeat {
-                    time: self.now(),
-                    period,
-                };
+                let (layout, time) = (self.layout(&generation), runtime.now().wall);
+                let heartbeat = Heartbeat { time, period };
                 // The store's own health check reports a failure.
-                let _ = heartbeat.write(&self.storage, &key).await;
+                let _ = heartbeat
+                    .write(&self.storage, &layout, self.identity.node)
+                    .await;
             }
-            self.storage.runtime().sleep(period).await;
+            runtime.sleep(period).await;
         }
     }
+}
 
-    async fn write_backups(self: Arc<Self>) {
-        let runtime = self.storage.runtime();
-        let mut progress = Progress::new();
-        let (mut last_start, mut wait_max) = (runtime.now().mono, Duration::ZERO);
-        let mut leadership = Leadership::default();
-        loop {
-            runtime.sleep(TICK).await;
-            let (Some(settings), image) = (self.host.settings(), self.host.image()) else {
-                continue;
-            };
-            let now = runtime.now().mono;
-            // The former leader's next backup drops the partition's offsets, so they must not wait for the interval.
-            if leadership.has_grown(image.provenance.offset, || self.led_ids(&image)) {
-                wait_max = wait_max.min(RETRY_INTERVAL);
-            }
-            if now.since(last_start) < settings.interval.min(wait_max)
-                || self.rank(&image).is_none()
-            {
-                continue;
-            }
-            // A restore rebuilds the topic of remote segments, so that topic has to be in the first backup.
-            if image.topics.id(catalog::TOPIC).is_none() && has_tiered_topic(&image) {
-                continue;
-            }
-            let result = self.back_up(&image, settings, &mut progress).await;
-            last_start = now;
-            wait_max = if result.is_ok() {
-                Duration::MAX
-            } else {
-                RETRY_INTERVAL
-            };
-            self.host.report(result);
-        }
+fn led_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> {
+    let mut led = Vec::new();
+    for topic in image.topics.iter() {
+        let own = topic.partitions.iter().filter(|(_, it)| it.leader == node);
+        led.extend(own.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)));
     }
-
-    /// A part that fails does not prevent the others. Returns the first error.
-    async fn back_up(
-        &self,
-        image: &Image,
-        settings: Settings,
-        progress: &mut Progress,
-    ) -> Result<(), Error> {
-        let time = self.now();
-        let mut result = Ok(());
-        if self.rank(image) == Some(0) {
-            result = self.back_up_metadata(image, settings).await;
-        }
-        let mut positions = Positions::new();
-        for (id, topic) in self.led_partitions(image) {
-            let Some(led) = self.host.led(id) else {
-                continue;
-            };
-            let position = Position {
-                log_start: led.reader.log_start(),
-                high_watermark: led.high_watermark,
-            };
-            if (led.is_compacted && topic != TRANSACTIONS_TOPIC) || topic == SHARE_STATE_TOPIC {
-                let copied = self.back_up_log(id, &led, settings, progress).await;
-                if let Err(error @ Error::Remote(_)) = copied {
-                    // Each further request to a failing store would take its whole timeout.
-                    return result.and(Err(error));
-                }
-                result = result.and(copied);
-            }
-            positions.insert(id, position);
-        }
-        progress.retain(|id, _| positions.contains_key(id));
-        let key = format!("{}{}", self.layout.positions_dir(), self.node);
-        result.and(blobs::write_positions(&self.storage, &key, time, &positions).await)
-    }
-
-    fn led_ids(&self, image: &Image) -> BTreeSet<TopicIdPartition> {
-        self.led_partitions(image)
-            .into_iter()
-            .map(|(id, _)| id)
-            .collect()
-    }
-
-    fn led_partitions<'a>(&self, image: &'a Image) -> Vec<(TopicIdPartition, &'a str)> {
-        let mut led = Vec::new();
-        for topic in image.topics.iter() {
-            let own = topic
-                .partitions
-                .iter()
-                .filter(|(_, partition)| partition.leader == self.node);
-            led.extend(own.map(|(index, _)| {
-                (
-                    TopicIdPartition {
-                        topic_id: topic.id,
-                        partition: *index,
-                    },
-                    &*topic.name,
-                )
-            }));
-        }
-        led
-    }
-
-    async fn back_up_metadata(&self, image: &Image, settings: Settings) -> Result<(), Error> {
-        let time = self.now();
-        let key = self.layout.metadata(image.provenance.offset, time);
-        blobs::write_metadata(&self.storage, &key, image, time).await?;
-        if !settings.may_delete {
-            return Ok(());
-        }
-        let mut older = list(&self.storage, &self.layout.metadata_dir()).await?;
-        older.retain(|object| object.key < key);
-        older.truncate(older.len().saturating_sub(METADATA_BACKUPS_KEPT - 1));
-        // This bounds the work after a long time without deletions.
-        for object in older.iter().take(METADATA_BACKUPS_KEPT) {
-            self.delete_removed_topics(&object.key, image).await?;
-            self.storage
-                .store()
-                .delete(&object.key, &Superseded(&self.layout.metadata_dir()))
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Deletes the logs of the topics that an earlier backup has and the current metadata does not. A topic id that is
-    /// merely unknown may belong to newer metadata.
-    async fn delete_removed_topics(&self, earlier: &str, image: &Image) -> Result<(), Error> {
-        let earlier = match blobs::read_metadata(&self.storage, earlier).await {
-            Err(error) if error.is_damage() => return Ok(()),
-            read => read?,
-        };
-        let mut removed: Vec<_> = earlier.topics.iter().map(|topic| topic.id).collect();
-        removed.retain(|id| image.topics.get(*id).is_none());
-        for id in removed {
-            for object in list(&self.storage, &self.layout.topic_dir(id)).await? {
-                self.storage
-                    .store()
-                    .delete(&object.key, &Superseded(&self.layout.topic_dir(id)))
-                    .await?;
-            }
-        }
-        Ok(())
-    }
+    led
 }
 
 fn has_tiered_topic(image: &Image) -> bool {

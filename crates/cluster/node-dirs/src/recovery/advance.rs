@@ -2,17 +2,16 @@
 //!
 //! The lost records are unknown, so each counter advances by more than a cluster could plausibly have used.
 
-use milena_base::Timestamp;
+use milena_base::{Plant, Timestamp, planted};
 use milena_metadata::{ConfigResource, Image, NO_LEADER, VersionedRecord};
-use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord};
-use milena_raft::{Fault, OffsetAndEpoch, RECOVERY_EPOCH_STEP, SnapshotId};
+use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, Str};
+use milena_raft::{Fault, OffsetAndEpoch, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, SnapshotId};
 
+use super::generation::{GENERATION, Generation};
 use super::read::corrupt;
 
 /// The least increase of each partition's leader epoch and partition epoch.
 pub const EPOCH_STEP: i32 = 1_000_000;
-/// The increase of the metadata offset. Broker epochs are metadata offsets, so they advance too.
-const OFFSET_STEP: i64 = 1_000_000_000;
 /// The least increase of the next producer id.
 const PRODUCER_ID_STEP: i64 = 1_000_000_000_000;
 /// The next producer id is at least the time multiplied by this. Two recoveries from one backup then issue different
@@ -29,6 +28,8 @@ const TIME_EPOCHS_MAX: i64 = 400_000_000;
 const EPOCH_MAX: i32 = i32::MAX / 2 - EPOCH_STEP;
 /// The cluster-wide key that allows brokers to delete objects in remote storage.
 pub const REMOTE_DELETION: &str = "remote.storage.deletion.enable";
+/// The key that keeps brokers from writing to remote storage.
+pub const REMOTE_READ_ONLY: &str = "remote.storage.read.only";
 /// This topic is created together with the first tiered topic.
 pub(super) const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 
@@ -66,27 +67,54 @@ pub(super) fn snapshot_id(
     epochs: Epochs,
 ) -> Result<SnapshotId, Fault> {
     let epoch = epochs.advance(end.epoch.0.max(voted_epoch), RECOVERY_EPOCH_STEP)?;
-    Ok(OffsetAndEpoch::new(end.offset.0 + OFFSET_STEP, epoch))
+    Ok(OffsetAndEpoch::new(
+        end.offset.0 + RECOVERY_OFFSET_STEP,
+        epoch,
+    ))
 }
 
-/// Disables the deletion of remote objects if the cluster uses remote storage, because the older metadata may not
-/// reference objects that are still needed. Returns whether it did.
-pub(super) fn protect_remote_storage(image: &mut Image) -> Result<bool, Fault> {
-    let configs = &image.configs;
-    let has_tiered_topic = configs.iter().any(|(resource, _)| {
-        resource.kind == ConfigResource::TOPIC && configs.is_tiered(&resource.name)
-    });
-    let is_used = has_tiered_topic || image.topics.id(REMOTE_METADATA_TOPIC).is_some();
-    if is_used {
-        let record = MetadataRecord::Config(ConfigRecord {
-            resource_type: ConfigResource::BROKER,
-            resource_name: "".into(),
-            name: REMOTE_DELETION.into(),
-            value: Some("false".into()),
-        });
-        image.replay(&record).map_err(corrupt)?;
+/// How the new cluster uses the remote storage of the one that it continues.
+#[derive(Clone, Debug, Default)]
+pub struct StoreAccess {
+    /// `None` leaves it to the brokers to begin a generation.
+    pub generation: Option<Generation>,
+    pub is_read_only: bool,
+}
+
+impl StoreAccess {
+    /// Disables deletions, because older metadata may lack a tiered topic or have a shorter retention, and for a copy
+    /// all writes. The values of single brokers would override these, so they are removed. Writes are never enabled
+    /// here, because that would override a properties file that disables them.
+    pub(super) fn apply(&self, image: &mut Image) -> Result<(), Fault> {
+        let record = |broker: &str, key: &'static str, value: Option<&str>| {
+            MetadataRecord::Config(ConfigRecord {
+                resource_type: ConfigResource::BROKER,
+                resource_name: Str::copy(broker),
+                name: key.into(),
+                value: value.map(Str::copy),
+            })
+        };
+        let mut records = Vec::new();
+        for (resource, values) in image.configs.iter() {
+            if resource.kind == ConfigResource::BROKER {
+                records.push(record(&resource.name, REMOTE_DELETION, None));
+                let value = values.get(REMOTE_READ_ONLY);
+                if value.is_some_and(|value| !value.trim().eq_ignore_ascii_case("true")) {
+                    records.push(record(&resource.name, REMOTE_READ_ONLY, None));
+                }
+            }
+        }
+        if !planted(Plant::RecoveryDeletes) {
+            records.push(record("", REMOTE_DELETION, Some("false")));
+        }
+        if self.is_read_only {
+            records.push(record("", REMOTE_READ_ONLY, Some("true")));
+        }
+        let generation = self.generation.as_ref().map(Generation::to_string);
+        records.push(record("", GENERATION, generation.as_deref()));
+        let replay = |record| image.replay(record).map_err(corrupt);
+        records.iter().try_for_each(replay)
     }
-    Ok(is_used)
 }
 
 /// The records of the recovered snapshot.

@@ -6,6 +6,7 @@
 
 mod adopt;
 mod advance;
+mod generation;
 mod logs;
 mod read;
 mod restore;
@@ -14,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{Timestamp, Uuid};
+use milena_base::{Digest, Timestamp, Uuid};
 use milena_config::NodeConfig;
 use milena_disk::{DirLock, Disk, OpenMode, open_empty};
 use milena_metadata::{Image, MetadataVersion, VersionedRecord};
@@ -27,7 +28,8 @@ use crate::metadata_log::{
     SnapshotWriter, at, metadata_partition_dir, read_quorum_state, snapshot_file_name,
 };
 
-pub use advance::{EPOCH_STEP, REMOTE_DELETION};
+pub use advance::{EPOCH_STEP, REMOTE_DELETION, REMOTE_READ_ONLY, StoreAccess};
+pub use generation::{GENERATION, Generation, Origin};
 pub use logs::{ListedLog, LogList, StoppedBroker};
 pub use read::LogContents;
 pub use restore::RestoredQuorum;
@@ -73,6 +75,8 @@ pub struct Recovery {
     _lock: Box<dyn DirLock>,
     pub cluster_id: String,
     pub contents: LogContents,
+    /// Whether the recovered cluster is a copy that changes nothing in remote storage.
+    pub is_read_only: bool,
 }
 
 /// The result of a recovery.
@@ -83,8 +87,6 @@ pub struct Recovered {
     pub copy: PathBuf,
     /// The file of the snapshot. A node that starts with a copy of it follows only the recovered quorum.
     pub file: PathBuf,
-    /// Whether [`REMOTE_DELETION`] was set to `false`.
-    pub protects_remote_storage: bool,
 }
 
 impl Recovery {
@@ -119,6 +121,7 @@ impl Recovery {
             directory_id,
             _lock: lock,
             contents,
+            is_read_only: config.boolean(REMOTE_READ_ONLY),
         })
     }
 
@@ -155,8 +158,12 @@ impl Recovery {
         let state = read_quorum_state(&*self.disk, &self.dir)?;
         let epochs = advance::Epochs::at(now, self.contents.last_append);
         let id = advance::snapshot_id(self.contents.end, state.map_or(0, |s| s.epoch.0), epochs)?;
+        let access = StoreAccess {
+            generation: self.next_generation(now),
+            is_read_only: self.is_read_only,
+        };
         let mut image = self.contents.image;
-        let protects_remote_storage = advance::protect_remote_storage(&mut image)?;
+        access.apply(&mut image)?;
         let records = advance::records(image, now, epochs)?;
         // A log directory may only contain partitions, so the copy lies inside the metadata partition.
         let copy = self.dir.join(format!("before-recovery-{}", now.0));
@@ -166,8 +173,18 @@ impl Recovery {
             snapshot,
             copy,
             file: self.dir.join(snapshot_file_name(snapshot)),
-            protects_remote_storage,
         })
+    }
+
+    /// The directory id and the time separate two recoveries of one log.
+    fn next_generation(&self, now: Timestamp) -> Option<Generation> {
+        let parent = Generation::of(&self.contents.image)?.id;
+        let mut digest = Digest::default();
+        digest.bytes(&self.directory_id.0);
+        digest.bytes(parent.as_bytes());
+        digest.word(now.0 as u64);
+        let origin = Origin::Recovered;
+        Some(Generation::new(digest.value(), origin, Some(&parent), now))
     }
 }
 

@@ -10,7 +10,7 @@ use milena_metadata::Image;
 use milena_protocol::MetadataRecord;
 use milena_raft::{OffsetAndEpoch, VoterSet};
 
-use super::{RecoveryError, advance, sole_voter, write_snapshot};
+use super::{RecoveryError, StoreAccess, advance, sole_voter, write_snapshot};
 use crate::metadata_log::{at, metadata_partition_dir};
 
 /// A new controller that will be the only voter.
@@ -36,10 +36,12 @@ impl RestoredQuorum {
     pub fn write(
         self,
         disk: Arc<dyn Disk>,
-        image: Image,
+        mut image: Image,
         broker: i32,
+        access: &StoreAccess,
         now: Timestamp,
     ) -> Result<(), RecoveryError> {
+        access.apply(&mut image)?;
         let last = image.provenance;
         let epochs = advance::Epochs::at(now, Some(last.timestamp));
         let end = OffsetAndEpoch::new(last.offset.0 + 1, last.epoch.0);

@@ -10,7 +10,8 @@ use milena_metadata::{ConfigResource, Image};
 use milena_node_dirs::format::{InitialControllers, format};
 use milena_node_dirs::metadata_log::bootstrap_records;
 use milena_node_dirs::recovery::{
-    EPOCH_STEP, LogList, REMOTE_DELETION, Recovered, Recovery, RecoveryError, StoppedBroker,
+    EPOCH_STEP, GENERATION, Generation, LogList, Origin, REMOTE_DELETION, REMOTE_READ_ONLY,
+    Recovered, Recovery, RecoveryError, StoppedBroker,
 };
 use milena_protocol::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
@@ -168,23 +169,45 @@ fn a_later_recovery_from_the_same_backup_uses_later_epochs_and_producer_ids() {
     );
 }
 
+fn broker_config(broker: &'static str, key: &'static str, value: &str) -> MetadataRecord {
+    MetadataRecord::Config(ConfigRecord {
+        resource_type: ConfigResource::BROKER,
+        resource_name: broker.into(),
+        name: key.into(),
+        value: Some(value.to_owned().into()),
+    })
+}
+
 #[test]
-fn remote_deletion_is_disabled_only_if_a_topic_uses_remote_storage() {
-    for (enabled, expected) in [("TRUE", Some("false")), ("false", None)] {
-        let sim = stopped_controller_with(&[MetadataRecord::Config(ConfigRecord {
-            resource_type: ConfigResource::TOPIC,
-            resource_name: "t".into(),
-            name: "remote.storage.enable".into(),
-            value: Some(enabled.into()),
-        })]);
-        assert_eq!(
-            recover(&sim, 5).unwrap().protects_remote_storage,
-            expected.is_some()
-        );
+fn no_recovered_config_allows_a_deletion_or_a_write_of_a_copy() {
+    for is_read_only in [false, true] {
+        let sim = stopped_controller_with(&[
+            broker_config("1", REMOTE_DELETION, "true"),
+            broker_config("1", REMOTE_READ_ONLY, "false"),
+        ]);
+        let config = config(&format!("{REMOTE_READ_ONLY}={is_read_only}"));
+        let recovery = Recovery::inspect(shared(&sim), &config).unwrap();
+        recovery.apply(&config, Timestamp(5)).unwrap();
         let configs = image_of(&sim).configs;
-        let value = configs.value(&ConfigResource::default_broker(), REMOTE_DELETION);
-        assert_eq!(value.map(|value| value.as_str()), expected);
+        assert!(configs.get(&ConfigResource::broker(1)).is_empty());
+        let cluster = ConfigResource::default_broker();
+        let value = |key| configs.value(&cluster, key).map(|value| value.as_str());
+        assert_eq!(value(REMOTE_DELETION), Some("false"));
+        assert_eq!(value(REMOTE_READ_ONLY), is_read_only.then_some("true"));
     }
+}
+
+#[test]
+fn each_recovery_begins_its_own_generation() {
+    let parent = Generation::new(1, Origin::Founded, None, Timestamp(1));
+    let backup = stopped_controller_with(&[broker_config("", GENERATION, &parent.to_string())]);
+    let [first, second] = [5, 6].map(|now| {
+        let sim = backup.fork(1);
+        recover(&sim, now).unwrap();
+        Generation::of(&image_of(&sim)).unwrap()
+    });
+    assert!(first.is_child_of(&parent.id) && second.is_child_of(&parent.id));
+    assert!(first.id != second.id && first.origin == Origin::Recovered);
 }
 
 /// Recovers with the lists of these brokers. `T` stands for the id of topic `t`, and `U` for another id.
@@ -244,20 +267,13 @@ fn a_listed_tiered_log_keeps_its_remote_records() {
         let value = image.configs.value(&topic, "remote.storage.enable");
         value.is_some_and(|value| value.as_str() == "true")
     };
-    let is_protected = |image: &Image| {
-        let cluster = ConfigResource::default_broker();
-        image.configs.value(&cluster, REMOTE_DELETION).is_some()
-    };
     for (logs, expected) in [
-        (
-            "t 0 T 0 tiered\n__remote_log_metadata 0 U 0\n",
-            (true, true),
-        ),
-        ("t 0 T 0\n__remote_log_metadata 0 U 0\n", (false, true)),
-        ("t 0 T 0 tiered\n", (false, false)),
+        ("t 0 T 0 tiered\n__remote_log_metadata 0 U 0\n", true),
+        ("t 0 T 0\n__remote_log_metadata 0 U 0\n", false),
+        ("t 0 T 0 tiered\n", false),
     ] {
         let image = adopt(&[(1, logs)]).unwrap();
-        assert_eq!((enabled(&image), is_protected(&image)), expected, "{logs}");
+        assert_eq!(enabled(&image), expected, "{logs}");
     }
 }
 

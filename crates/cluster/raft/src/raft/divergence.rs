@@ -148,6 +148,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
         self.check_leader_is_recovered(id.epoch)?;
+        self.check_recovery_is_current(id)?;
         if id > self.end() {
             Ok(())
         } else {

@@ -31,7 +31,7 @@ use crate::snapshot::SnapshotBuilder;
 use crate::voters::{ReplicaKey, VoterSet};
 
 use leading::ParkedFetch;
-pub use superseded::RECOVERY_EPOCH_STEP;
+pub use superseded::{RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP};
 
 /// The offsets and the epoch of appended records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

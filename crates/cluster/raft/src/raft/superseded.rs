@@ -8,12 +8,14 @@
 use milena_base::Epoch;
 
 use super::Raft;
-use crate::log::Fault;
+use crate::log::{Fault, SnapshotId};
 use crate::message::Effect;
 
 /// The least increase of the quorum's epoch in a recovery. At one failed election per second, a quorum needs two months
 /// for half of it.
 pub const RECOVERY_EPOCH_STEP: i32 = 10_000_000;
+/// The increase of the metadata offset in a recovery. Broker epochs are metadata offsets, so they advance too.
+pub const RECOVERY_OFFSET_STEP: i64 = 1_000_000_000;
 
 /// Whether a recovery lies between two epochs. The lost quorum may have had later epochs than the recovered log, so
 /// half a step is enough.
@@ -37,6 +39,26 @@ impl Raft {
                  recovered cluster and run recover-quorum on the former voter with the longest log"
             )));
         }
+    }
+
+    /// Fails if this broker kept running during a recovery from a log that lacks records that it has applied. It would
+    /// set logs aside and change leaders while clients write. Its own log stays, and may be the best one to recover.
+    pub(super) fn check_recovery_is_current(&self, id: SnapshotId) -> Result<(), Fault> {
+        let applied = self.high_watermark.filter(|_| self.config.is_broker);
+        let Some(applied) = applied.filter(|_| spans_recovery(self.log.last_epoch(), id.epoch))
+        else {
+            return Ok(());
+        };
+        let ahead = (id.offset - applied).rem_euclid(RECOVERY_OFFSET_STEP);
+        // A snapshot that the leader has taken since does not show where the recovered log ended.
+        if ahead < RECOVERY_OFFSET_STEP / 2 && id.epoch < self.epoch {
+            return Ok(());
+        }
+        Err(Fault::corrupt(
+            "the quorum was recovered while this broker was running, and the recovered log may lack metadata that the \
+             broker has applied. Stop all nodes and follow docs/operations/recover-quorum.md. If you start this broker \
+             again, it follows the recovered log and sets aside the logs of topics that are missing there",
+        ))
     }
 
     /// Fails instead of truncating recovered metadata for a leader that does not have it. Former voters that run Apache

@@ -33,6 +33,11 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
     fn resource(asked: &Self::Asked) -> (i8, &Str);
     fn answer(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::Answered;
 
+    /// Whether this is a broker's request to begin a generation of backups.
+    fn begins_generation(_: &Self::Asked) -> bool {
+        false
+    }
+
     /// Handles a resource locally. Returns `None` if the controller must handle it.
     fn decide(&self, asked: &Self::Asked, view: &View, from: ListenerKind) -> Option<Decided>;
 }
@@ -91,6 +96,10 @@ pub(super) fn alter<Q: Alteration>(
         ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Controller) => {
             caller.need(Operation::ClusterAction, Resource::Cluster)
         }
+        // Brokers do not need ALTER_CONFIGS for anything else.
+        (_, ListenerKind::Controller) if Q::begins_generation(asked) => caller
+            .need(Operation::ClusterAction, Resource::Cluster)
+            .or_else(|_| caller.need(Operation::AlterConfigs, Resource::Cluster)),
         ((kind, name), _) => right(caller, Operation::AlterConfigs, kind, name),
     };
     refuse_some(

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Instant, Now, TopicIdPartition};
-use milena_log::LogReader;
+use milena_log::names::DirectoryKind;
+use milena_log::{LogDir, LogReader};
 use milena_protocol::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -60,13 +61,24 @@ pub(super) fn handle(
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
+            stray_directories: wanted.as_ref().map_or_else(|| strays(&dir.log_dir), |_| 0),
             ..DescribeLogDirsResult::default()
         }
     });
+    let backup = broker.view.counts.backup.get();
     caller.answer(&DescribeLogDirsResponse {
         results: results.collect(),
+        backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.wall)),
+        second_writer: backup.and_then(|it| it.second_writer).map(Str::from),
         ..remote_health(broker, caller.now)
     })
+}
+
+/// An operator can remove these at any time, so the directory is listed.
+fn strays(dir: &LogDir) -> i32 {
+    let found = dir.partitions().unwrap_or_default();
+    let strays = found.iter().filter(|it| it.kind == DirectoryKind::Stray);
+    strays.count() as i32
 }
 
 /// A response with only the health of tiered storage.

@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs (KIP-339). v1: flexible. Log levels are changed locally on this node.
 
 use milena_metadata::ConfigResource;
-use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
+use milena_node_dirs::recovery::{GENERATION, REMOTE_DELETION};
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 
@@ -29,6 +30,21 @@ pub(super) fn handle(
 
 impl Alteration for IncrementalAlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
+
+    fn begins_generation(asked: &AlterConfigsResource) -> bool {
+        let mut configs = asked.configs.iter();
+        let disables_deletion = |config: &AlterableConfig| {
+            *config.name == *REMOTE_DELETION
+                && config.config_operation == 0
+                && config.value.as_deref() == Some("false")
+        };
+        asked.resource_type == ConfigResource::BROKER
+            && asked.resource_name.is_empty()
+            && configs
+                .next()
+                .is_some_and(|first| *first.name == *GENERATION)
+            && configs.all(disables_deletion)
+    }
 
     fn decide(
         &self,

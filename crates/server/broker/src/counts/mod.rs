@@ -3,6 +3,7 @@
 //!
 //! `metrics/` defines the names under which the values are exported.
 
+pub(crate) mod backup;
 pub(crate) mod certificates;
 pub(crate) mod cleaner;
 pub(crate) mod disks;
@@ -18,6 +19,7 @@ pub(crate) mod tiering;
 pub(crate) mod topics;
 pub(crate) mod waits;
 
+use backup::BackupCounts;
 use certificates::CertificateCounts;
 use cleaner::CleanerCounts;
 use disks::DiskCounts;
@@ -51,6 +53,7 @@ pub struct Counts {
     pub(crate) metadata_mailbox: MailboxCounts,
     pub(crate) shares: ShareCounts,
     pub(crate) tiering: TieringCounts,
+    pub(crate) backup: BackupCounts,
 }
 
 impl Counts {

@@ -4,6 +4,7 @@
 //! A family is omitted if its value is unknown. Each series comes from one node: a partition's from its leader, and a
 //! group's from its coordinator.
 
+mod backup;
 mod broker_topics;
 mod controller;
 mod followers;
@@ -55,6 +56,7 @@ pub fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     controller::collect(broker, now, sink);
     shares::collect(broker, sink);
     tiering::collect(broker, now.mono, sink);
+    backup::collect(broker, now.wall, sink);
     topics::collect(broker, sink);
     groups::collect(broker, now, sink);
     watched::collect(broker, sink);

@@ -482,6 +482,7 @@ fn raft_config(config: &NodeConfig, settings: &Settings, owned: &Owned) -> RaftC
     raft.auto_join_voters_max =
         config.int("controller.quorum.auto.join.voters.max").max(1) as usize;
     raft.auto_join_voters_odd = config.boolean("controller.quorum.auto.join.voters.odd");
+    raft.is_broker = config.is_broker();
     raft.election_timeout = config.millis("controller.quorum.election.timeout.ms");
     raft.fetch_timeout = config.millis("controller.quorum.fetch.timeout.ms");
     raft.election_backoff_max = config.millis("controller.quorum.election.backoff.max.ms");

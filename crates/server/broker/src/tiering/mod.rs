@@ -5,6 +5,7 @@
 //! - `tracking` follows each partition's role and configuration, and inspects it periodically.
 //! - `jobs` takes an upload or a deletion through its records and its work in the object store.
 
+pub(crate) mod backup;
 mod deleted;
 pub(crate) mod health;
 mod jobs;

@@ -1,6 +1,5 @@
 //! Runs a node from binding its listeners to writing its final checkpoints.
 
-mod backup;
 mod certificate_watch;
 mod errands;
 mod local_broker;

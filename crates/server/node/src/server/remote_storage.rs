@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use milena_broker::{BACKUP_INTERVAL, start_backups};
 use milena_config::NodeConfig;
 use milena_object_store::{OpenError, Opened, Settings, environment};
 use milena_tiered::RemoteStorage;
@@ -10,7 +11,7 @@ use milena_tiered::storage::ReadLimits;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use super::{ServerError, backup};
+use super::ServerError;
 use crate::edge::Edge;
 use crate::os::clock::Clock;
 use crate::os::thread;
@@ -23,10 +24,9 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
 pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerError> {
-    if config.is_broker() && !config.has_remote_storage() && config.long(backup::INTERVAL) >= 0 {
+    if config.is_broker() && !config.has_remote_storage() && config.long(BACKUP_INTERVAL) >= 0 {
         return Err(ServerError(format!(
-            "{} requires remote.storage.url",
-            backup::INTERVAL
+            "{BACKUP_INTERVAL} requires remote.storage.url"
         )));
     }
     if !config.is_broker() || !config.has_remote_storage() {
@@ -44,7 +44,8 @@ pub fn open(config: &NodeConfig, clock: Clock) -> Result<Option<Opened>, ServerE
 pub fn watch(remote: &Opened, edge: &Arc<Edge>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
-    runtime.spawn(Box::pin(backup::start(storage.clone(), edge.clone())));
+    let poster = edge.clone();
+    start_backups(&edge.broker, move |post| poster.post(post));
     runtime.spawn(Box::pin(maintain(storage.clone(), edge.clone())));
     runtime.spawn(Box::pin(probe(storage.clone(), edge.clone(), location)));
 }

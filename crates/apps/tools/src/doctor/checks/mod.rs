@@ -9,6 +9,7 @@ mod files;
 mod groups;
 pub mod ports;
 pub mod properties;
+pub mod quorums;
 pub mod remote_storage;
 mod timestamps;
 pub mod transactions;
@@ -23,6 +24,7 @@ use super::probe::Partial;
 /// Runs all checks of a running cluster.
 pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     health::check(&cluster.snapshot, command, report);
+    quorums::check(cluster, report);
     addresses::check(cluster, report);
     clocks::check(cluster, report);
     disks::check(cluster, report);

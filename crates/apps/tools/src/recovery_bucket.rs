@@ -1,0 +1,106 @@
+//! What `milena recover-quorum` does with the cluster's remote storage. A store that fails does not prevent a recovery.
+
+use std::time::Duration;
+
+use milena_backup::Error;
+use milena_backup::restore::{Backup, Takeover};
+use milena_config::NodeConfig;
+use milena_node_dirs::recovery::{Generation, Recovery};
+use milena_object_store::Opened;
+
+use crate::say::{self, out};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The backups of the cluster that is recovered.
+pub struct Bucket {
+    remote: Opened,
+    backups: Vec<Backup>,
+}
+
+impl Bucket {
+    /// Returns `None` if the node has no remote storage, or after a warning if it cannot be read.
+    pub fn read(config: &NodeConfig, recovery: &Recovery) -> Option<Bucket> {
+        if !config.has_remote_storage() {
+            if Generation::of(&recovery.contents.image).is_some() {
+                warn_unread(&"this node's properties have no remote.storage.url");
+            }
+            return None;
+        }
+        let remote = Opened::offline(config)
+            .map_err(|error| warn_unread(&error))
+            .ok()?;
+        let listing = Backup::list(&remote.storage, Some(&recovery.cluster_id));
+        let backups = within(&remote, listing)
+            .map_err(|error| warn_unread(&error))
+            .ok()?;
+        Some(Bucket { remote, backups })
+    }
+
+    /// Prints what the backups have that the metadata log may lack.
+    pub fn compare(&self, recovery: &Recovery) {
+        let contents = &recovery.contents;
+        for backup in &self.backups {
+            let time = backup
+                .last_backup
+                .filter(|time| Some(*time) > contents.last_append);
+            let Some(time) = time else { continue };
+            let mut topics = backup.topics();
+            topics.retain(|name| contents.image.topics.id(name).is_none());
+            let lacking = match topics[..] {
+                [] => String::new(),
+                _ => format!(" It has topics that this log lacks: {}.", topics.join(", ")),
+            };
+            out(format_args!(
+                "Warning: {} has a newer backup, of {}, in generation {}.{lacking} If the brokers' disks are lost or \
+                 as old as this log, use milena restore instead.\n",
+                self.remote.location,
+                say::timestamp(time.0),
+                backup.generation.id
+            ));
+        }
+    }
+
+    /// Runs a recovery, unless another node has already continued the same generation.
+    pub fn once<T>(
+        &self,
+        generation: Option<Generation>,
+        (config, is_repeated): (&NodeConfig, bool),
+        recover: impl FnOnce() -> Result<T, String>,
+    ) -> Result<T, String> {
+        let id = generation.map(|generation| generation.id);
+        let mut backups = self.backups.iter();
+        let Some(backup) = backups.find(|it| Some(&it.generation.id) == id.as_ref()) else {
+            return recover();
+        };
+        let storage = &self.remote.storage;
+        storage.gate().open_for_command();
+        let takeover = Takeover::new(storage, backup, config, is_repeated).of_quorum();
+        let begun = async {
+            takeover.check().await?;
+            takeover.begin().await
+        };
+        let begun = match within(&self.remote, begun) {
+            Err(Error::Refused(reason)) => return Err(format!("Nothing was changed: {reason}.")),
+            begun => begun,
+        };
+        let recovered = recover()?;
+        if let Err(error) = begun.and_then(|()| within(&self.remote, takeover.complete())) {
+            out(format_args!(
+                "Warning: the bucket cannot prevent a recovery on a second node: {error}.\n"
+            ));
+        }
+        Ok(recovered)
+    }
+}
+
+fn within<T>(remote: &Opened, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let result = remote.block_on(async { tokio::time::timeout(TIMEOUT, request).await });
+    result.unwrap_or_else(|_| Err(Error::Local("the store does not respond".into())))
+}
+
+fn warn_unread(reason: &dyn std::fmt::Display) {
+    out(format_args!(
+        "Warning: cannot check whether remote storage has a newer backup: {reason}.\n"
+    ));
+}

@@ -1,0 +1,80 @@
+//! The proofs for deleting or overwriting an object of a backup. Each covers the keys of one generation at most.
+
+use milena_tiered::{DeletionProof, RemoteStorage};
+
+use crate::Error;
+use crate::blobs::Stored;
+use crate::layout::Layout;
+use crate::writer::SoleWriter;
+
+/// A newer backup of the same history is complete.
+pub struct Superseded<'a>(&'a Layout);
+
+impl<'a> Superseded<'a> {
+    pub fn by(_newer: &Stored, _: &SoleWriter, layout: &'a Layout) -> Superseded<'a> {
+        Superseded(layout)
+    }
+
+    pub async fn delete(&self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
+        Ok(storage.store().delete(key, self).await?)
+    }
+}
+
+impl DeletionProof for Superseded<'_> {
+    fn covers(&self, key: &str) -> bool {
+        key.starts_with(self.0.root())
+    }
+}
+
+/// The object is a heartbeat, a claim or the announcement of this writer's generation. These hold no data.
+pub struct OwnSignal<'a>(&'a Layout);
+
+impl<'a> OwnSignal<'a> {
+    pub fn of(layout: &'a Layout) -> OwnSignal<'a> {
+        OwnSignal(layout)
+    }
+
+    pub async fn write(
+        &self,
+        storage: &RemoteStorage,
+        key: &str,
+        text: String,
+    ) -> Result<(), Error> {
+        Ok(storage.store().replace(key, text.into(), self).await?)
+    }
+}
+
+impl DeletionProof for OwnSignal<'_> {
+    fn covers(&self, key: &str) -> bool {
+        let layout = self.0;
+        let prefixes = [
+            layout.heartbeats_dir(),
+            layout.writers_dir(),
+            layout.announcement(),
+        ];
+        prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+}
+
+/// An operator has named the generation in a command.
+pub struct Commanded<'a>(&'a Layout);
+
+impl<'a> Commanded<'a> {
+    pub fn removal_of(layout: &'a Layout) -> Commanded<'a> {
+        Commanded(layout)
+    }
+
+    /// The prefixes of all keys of the generation, in the order of their removal.
+    pub fn prefixes(&self) -> [String; 4] {
+        let layout = self.0;
+        // The metadata goes first, so that the rest cannot be mistaken for a backup.
+        let (metadata, root) = (layout.metadata_dir(), layout.root().to_owned());
+        [metadata, root, layout.restores(), layout.announcement()]
+    }
+}
+
+impl DeletionProof for Commanded<'_> {
+    fn covers(&self, key: &str) -> bool {
+        self.prefixes().iter().any(|prefix| key.starts_with(prefix))
+    }
+}

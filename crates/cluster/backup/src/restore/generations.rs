@@ -1,0 +1,195 @@
+//! Lists the generations in a bucket, and chooses the one to restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::Timestamp;
+use milena_metadata::Image;
+use milena_node_dirs::recovery::{Generation, Origin};
+use milena_tiered::RemoteStorage;
+use milena_tiered::store::ObjectInfo;
+
+use super::refuse;
+use crate::Error;
+use crate::blobs::{self, Heartbeat};
+use crate::layout::{Layout, ROOT, VERSION_1, list};
+
+/// What a bucket holds of one generation.
+#[derive(Clone, Debug)]
+pub struct Backup {
+    pub cluster_id: String,
+    pub generation: Generation,
+    /// The newest metadata that can be read. Its provenance has the time of the backup.
+    pub image: Option<Image>,
+    /// The time of the newest part of a backup.
+    pub last_backup: Option<Timestamp>,
+    /// The time as of which all parts exist.
+    pub complete_at: Option<Timestamp>,
+    /// The size of the objects, without remote segments.
+    pub bytes: u64,
+    /// A sentence about each metadata backup that was skipped.
+    pub warnings: Vec<String>,
+    pub(super) layout: Layout,
+    pub(super) heartbeats: Vec<Option<Heartbeat>>,
+}
+
+impl Backup {
+    /// The generations of one cluster or of all, by cluster and in the order in which they began.
+    pub async fn list(
+        storage: &RemoteStorage,
+        cluster_id: Option<&str>,
+    ) -> Result<Vec<Backup>, Error> {
+        let root = format!("{}{ROOT}", storage.key_prefix());
+        let mut found: BTreeMap<(String, String), Vec<ObjectInfo>> = BTreeMap::new();
+        let mut announced = BTreeMap::new();
+        for object in list(storage, &root).await? {
+            let name = object.key.strip_prefix(&root).unwrap_or_default();
+            let (cluster, id) = match name.splitn(4, '/').collect::<Vec<_>>()[..] {
+                ["v1", cluster, _, _] => (cluster.to_owned(), VERSION_1.to_owned()),
+                ["v2", _, "restores", _] => continue,
+                ["v2", cluster, "generations", name] => {
+                    let Some(generation) = Generation::parse(name) else {
+                        continue;
+                    };
+                    let key = (cluster.to_owned(), generation.id.clone());
+                    announced.insert(key.clone(), generation);
+                    key
+                }
+                ["v2", cluster, id, _] => (cluster.to_owned(), id.to_owned()),
+                _ => continue,
+            };
+            if cluster_id.is_none_or(|chosen| chosen == cluster) {
+                found.entry((cluster, id)).or_default().push(object);
+            }
+        }
+        let mut backups = Vec::new();
+        for (key, objects) in found {
+            let generation = announced.remove(&key).unwrap_or_else(|| Generation {
+                id: key.1,
+                ..Generation::new(0, Origin::Founded, None, Timestamp(0))
+            });
+            backups.push(Backup::read(storage, key.0, generation, &objects).await?);
+        }
+        backups.sort_by_key(|it| (it.cluster_id.clone(), it.generation.started));
+        Ok(backups)
+    }
+
+    async fn read(
+        storage: &RemoteStorage,
+        cluster_id: String,
+        generation: Generation,
+        objects: &[ObjectInfo],
+    ) -> Result<Backup, Error> {
+        let layout = Layout::new(storage, &cluster_id, &generation.id);
+        // These are read first, so that any later write shows that the cluster is running.
+        let heartbeats = Heartbeat::all(storage, &layout).await?;
+        let keys = || objects.iter().map(|object| object.key.as_str());
+        let metadata = || keys().filter(|key| layout.parse_metadata(key).is_some());
+        let (mut image, mut warnings) = (None, Vec::new());
+        for key in metadata().rev() {
+            match blobs::read_metadata(storage, key).await {
+                Err(error) if error.is_damage() => {
+                    warnings.push(format!("Skipped a metadata backup: {error}."));
+                }
+                read => {
+                    image = Some(read?);
+                    break;
+                }
+            }
+        }
+        let times = keys().filter_map(|key| match layout.parse_metadata(key) {
+            Some((_, time)) => Some(time),
+            None => layout.parse_positions(key).map(|part| part.time),
+        });
+        let recorded = image.as_ref().and_then(Generation::of);
+        let complete_at = image
+            .as_ref()
+            .and_then(|it| layout.complete_at(objects, it));
+        Ok(Backup {
+            cluster_id,
+            last_backup: times.max(),
+            // Format version 1 does not show when a broker's part was complete.
+            complete_at: complete_at.filter(|_| generation.id != VERSION_1),
+            generation: recorded
+                .filter(|recorded| recorded.id == generation.id)
+                .unwrap_or(generation),
+            image,
+            bytes: objects.iter().map(|object| object.size).sum(),
+            warnings,
+            layout,
+            heartbeats,
+        })
+    }
+
+    /// When the cluster was last known to be running.
+    pub fn last_heartbeat(&self) -> Option<Timestamp> {
+        self.heartbeats.iter().flatten().map(|it| it.time).max()
+    }
+
+    /// The names of the topics, without Kafka's own.
+    pub fn topics(&self) -> Vec<&str> {
+        let topics = self.image.iter().flat_map(|image| image.topics.by_name());
+        let names = topics.map(|topic| topic.name.as_str());
+        names.filter(|name| !name.starts_with("__")).collect()
+    }
+
+    /// Unreadable metadata may have topics.
+    fn may_have_topics(&self) -> bool {
+        !self.topics().is_empty() || !self.warnings.is_empty()
+    }
+
+    /// Whether this generation continues from the last backup of another. A recovered quorum, for example, may not.
+    fn replaces(&self, parent: &Backup) -> bool {
+        let has_continued = match self.generation.origin {
+            Origin::Restored => parent.last_backup <= Some(self.generation.started),
+            // During a rolling upgrade, both formats are written.
+            Origin::Upgraded => parent.last_backup <= self.complete_at,
+            _ => false,
+        };
+        has_continued
+            && self.generation.is_child_of(&parent.generation.id)
+            && self.complete_at.is_some()
+            && (!self.topics().is_empty() || !parent.may_have_topics())
+    }
+}
+
+/// The generation with this id. Without an id, the only one that has topics and was not replaced.
+pub fn choose<'a>(
+    backups: &'a [Backup],
+    cluster_id: Option<&str>,
+    generation: Option<&str>,
+) -> Result<&'a Backup, Error> {
+    let mut left: Vec<&Backup> = match generation {
+        Some(id) => backups.iter().filter(|it| it.generation.id == id).collect(),
+        None => backups
+            .iter()
+            .filter(|it| it.last_backup.is_some())
+            .collect(),
+    };
+    if left.is_empty() {
+        return refuse(match generation {
+            Some(id) => format!("this location has no generation {id}: --list shows those that exist"),
+            None => "this location has no backup: a cluster writes one only if remote.storage.backup.interval.ms is set".into(),
+        });
+    }
+    let clusters = BTreeSet::from_iter(left.iter().map(|it| it.cluster_id.as_str()));
+    if cluster_id.map_or(clusters.len() > 1, |id| !clusters.contains(id)) {
+        return refuse(format!(
+            "choose one of these clusters with --cluster-id: {}",
+            Vec::from_iter(clusters).join(", ")
+        ));
+    }
+    left.retain(|it| cluster_id.is_none_or(|id| id == it.cluster_id));
+    let all = left.clone();
+    left.retain(|parent| !all.iter().any(|child| child.replaces(parent)));
+    if left.iter().any(|it| it.may_have_topics()) {
+        left.retain(|it| it.may_have_topics());
+    }
+    if let [only] = left[..] {
+        return Ok(only);
+    }
+    let ids = Vec::from_iter(left.iter().map(|it| it.generation.id.as_str()));
+    refuse(format!(
+        "the cluster has several histories: compare them with --list, and choose one of these with --generation: {}",
+        ids.join(", ")
+    ))
+}

@@ -1,0 +1,124 @@
+//! Attributes remote segments to generations. A cluster and its copy upload into the same directories, so each
+//! generation backs up `__remote_log_metadata`, which records its own uploads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_node_dirs::recovery::{EPOCH_STEP, Origin};
+use milena_records::Limits;
+use milena_tiered::catalog::{self, MetadataRecord};
+use milena_tiered::{RemoteStorage, SegmentMetadata};
+
+use super::Backup;
+use crate::Error;
+use crate::blobs::Input;
+use crate::layout::chain_with_gaps;
+
+/// An upload is recorded within this time of its timestamp, even if clocks differ.
+const RECORDED_WITHIN_MS: i64 = 600_000;
+
+/// The uploads that one generation has recorded.
+#[derive(Default)]
+struct Uploads {
+    ids: BTreeSet<Uuid>,
+    first_offsets: BTreeMap<TopicIdPartition, Offset>,
+}
+
+#[derive(Default)]
+pub(super) struct Ownership {
+    own: Uploads,
+    /// Every own upload that began before this time is in `own`.
+    known_until: Option<Timestamp>,
+    /// The uploads of each other generation, and when it began.
+    others: Vec<(Uploads, Timestamp)>,
+    pub warning: Option<String>,
+}
+
+impl Ownership {
+    pub async fn read(
+        storage: &RemoteStorage,
+        backups: &[Backup],
+        backup: &Backup,
+    ) -> Result<Ownership, Error> {
+        let mut ownership = Ownership::default();
+        if ownership.own.read(storage, backup).await? {
+            ownership.known_until = backup.complete_at;
+        } else {
+            ownership.warning = Some(format!(
+                "The backup of {} is damaged, so segments that a copy of the cluster has uploaded may be restored.",
+                catalog::TOPIC
+            ));
+        }
+        for other in backups {
+            let (own, generation) = (&backup.generation.id, &other.generation);
+            let is_upgrade = generation.origin == Origin::Upgraded && generation.is_child_of(own);
+            if generation.id != *own && !is_upgrade {
+                let mut uploads = Uploads::default();
+                uploads.read(storage, other).await?;
+                ownership.others.push((uploads, generation.started));
+            }
+        }
+        Ok(ownership)
+    }
+
+    pub fn is_recorded(&self, segment: &SegmentMetadata) -> bool {
+        self.own.ids.contains(&segment.id.id)
+    }
+
+    /// Whether another history has uploaded a segment. One that is merely unknown was uploaded after the last backup.
+    pub fn is_foreign(&self, segment: &SegmentMetadata, last: Epoch, leader: Epoch) -> bool {
+        let time = segment.event_timestamp.0;
+        let known_until = self.known_until.map_or(i64::MIN, |until| until.0);
+        let is_after_recovery = last.0.saturating_sub(leader.0) >= EPOCH_STEP / 2;
+        // A restored generation has also recorded the last uploads of its parent.
+        let is_theirs = |(uploads, started): &(Uploads, Timestamp)| {
+            uploads.ids.contains(&segment.id.id) && (time >= started.0 || time < known_until)
+        };
+        // This covers a generation that was removed. Segments below all recorded ones may predate the topic's records.
+        let first = self.own.first_offsets.get(&segment.id.partition);
+        let is_unrecorded = time.saturating_add(RECORDED_WITHIN_MS) < known_until
+            && first.is_some_and(|first| *first <= segment.start_offset);
+        !self.is_recorded(segment)
+            && (is_after_recovery || is_unrecorded || self.others.iter().any(is_theirs))
+    }
+}
+
+impl Uploads {
+    /// Returns false if some records are lost.
+    async fn read(&mut self, storage: &RemoteStorage, backup: &Backup) -> Result<bool, Error> {
+        let image = backup.image.as_ref();
+        let Some(topic_id) = image.and_then(|image| image.topics.id(catalog::TOPIC)) else {
+            return Ok(true);
+        };
+        let (layout, mut is_intact) = (&backup.layout, true);
+        for (id, pieces) in layout.pieces(storage, &layout.topic_dir(topic_id)).await? {
+            let mut end = None;
+            for piece in chain_with_gaps(&pieces) {
+                is_intact &= end
+                    .replace(piece.to)
+                    .map_or(piece.is_first(), |end| end == piece.from);
+                match self.read_piece(storage, &layout.piece(id, &piece)).await {
+                    Err(error) if error.is_damage() => is_intact = false,
+                    read => read?,
+                }
+            }
+        }
+        Ok(is_intact)
+    }
+
+    async fn read_piece(&mut self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
+        let mut input = Input::open(storage, key).await?;
+        while let Some(batch) = input.batch().await? {
+            let values = batch.records(Limits::default()).flatten();
+            for value in values.filter_map(|record| record.value) {
+                if let Ok(MetadataRecord::Add(segment)) = MetadataRecord::decode(&value) {
+                    let first = self.first_offsets.entry(segment.id.partition);
+                    let first = first.or_insert(segment.start_offset);
+                    *first = segment.start_offset.min(*first);
+                    self.ids.insert(segment.id.id);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,26 @@
+//! Removes a generation on the operator's command.
+
+use milena_tiered::RemoteStorage;
+
+use super::{Backup, liveness, refuse};
+use crate::Error;
+use crate::layout::list;
+use crate::proof::Commanded;
+
+/// Deletes the objects of a generation whose cluster is stopped, and returns their number. Remote segments stay,
+/// because other generations share them. An interrupted removal can be repeated.
+pub async fn remove(storage: &RemoteStorage, backup: &Backup) -> Result<usize, Error> {
+    let (id, layout) = (&backup.generation.id, &backup.layout);
+    let running = liveness::running(storage, std::slice::from_ref(backup)).await?;
+    if running.is_some() {
+        return refuse(format!("a cluster is still writing to generation {id}"));
+    }
+    let (proof, mut count) = (Commanded::removal_of(layout), 0);
+    for prefix in proof.prefixes() {
+        for object in list(storage, &prefix).await? {
+            storage.store().delete(&object.key, &proof).await?;
+            count += 1;
+        }
+    }
+    Ok(count)
+}

@@ -1,0 +1,194 @@
+//! Finds the remote segments of a tiered partition's log.
+
+use milena_base::{Epoch, Offset, Plant, TopicIdPartition, planted};
+use milena_log::checkpoint::parse_epochs;
+use milena_log::{LeaderEpochs, RemoteState};
+use milena_tiered::{IndexKind, RemoteStorage, SegmentMetadata};
+
+use super::ownership::Ownership;
+use super::plan::Findings;
+use super::{PartitionPlan, Source};
+use crate::Error;
+
+/// A tiered partition according to the backup.
+#[derive(Clone, Copy)]
+pub(super) struct Tiered<'a> {
+    pub topic: &'a str,
+    pub id: TopicIdPartition,
+    pub epoch: Epoch,
+    pub log_start: Offset,
+}
+
+impl Tiered<'_> {
+    pub async fn read(
+        self,
+        storage: &RemoteStorage,
+        ownership: &Ownership,
+    ) -> Result<(TopicIdPartition, PartitionPlan, Findings), Error> {
+        let listing = storage.list_segments(self.topic, self.id).await?;
+        let mut findings = Findings::default();
+        for error in &listing.damaged {
+            findings.skip_segment(error);
+        }
+        // The epochs of other generations are not used again either.
+        let epochs = listing.segments.iter().map(last_epoch);
+        let mut plan = PartitionPlan::empty(epochs.fold(self.epoch, Epoch::max));
+        let (mut segments, listed) = (listing.segments.clone(), listing.segments.len());
+        segments.retain(|segment| !ownership.is_foreign(segment, last_epoch(segment), self.epoch));
+        findings.foreign_segments = listed - segments.len();
+        // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
+        segments.sort_by_key(|segment| (last_epoch(segment), segment.end_offset));
+        while let Some(last) = segments.last() {
+            match state_after(storage, last).await {
+                Ok((state, epochs)) => {
+                    (plan.source, plan.time) = (Source::RemoteSegments, Some(last.event_timestamp));
+                    plan.end = state.end;
+                    plan.start = contiguous_start(&segments, &epochs, state.end);
+                    plan.remote_state = Some(state);
+                    findings.losses.extend(self.gap(&segments, &epochs, &plan));
+                    break;
+                }
+                Err(error) if error.is_damage() => findings.skip_segment(&error),
+                Err(error) => return Err(error),
+            }
+            segments.pop();
+        }
+        // The restored cluster deletes every recorded segment below its log start. That takes proof that the original
+        // had expired the segment, so one that merely precedes a gap is not recorded and stays in the bucket.
+        let is_expired = |segment: &SegmentMetadata| {
+            segment.end_offset < self.log_start && ownership.is_recorded(segment)
+        };
+        let start = plan.start.max(self.log_start);
+        segments.retain(|segment| {
+            segment.end_offset >= start || is_expired(segment) || planted(Plant::DeleteBeforeGap)
+        });
+        plan.segments = segments;
+        Ok((self.id, plan, findings))
+    }
+
+    /// Describes the missing offsets before the restored log, if undeleted segments of its history precede them.
+    fn gap(
+        self,
+        segments: &[SegmentMetadata],
+        epochs: &LeaderEpochs,
+        plan: &PartitionPlan,
+    ) -> Option<String> {
+        let older = segments.iter().filter(|segment| {
+            (self.log_start..plan.start).contains(&segment.end_offset)
+                && epochs.epoch_for(segment.end_offset) == Some(last_epoch(segment))
+        });
+        let end = older.clone().map(|segment| segment.end_offset).max()?;
+        let first = older.map(|segment| segment.start_offset).min()?;
+        Some(format!(
+            "{}-{} has a gap: no intact segment holds the offsets {} to {}. Its log can only start after the gap. The \
+             segments from offset {first} to {end} stay in the bucket, but cannot be read.",
+            self.topic,
+            self.id.partition,
+            end + 1,
+            plan.start - 1
+        ))
+    }
+}
+
+fn last_epoch(segment: &SegmentMetadata) -> Epoch {
+    segment
+        .epochs
+        .last()
+        .map_or(Epoch::NONE, |entry| entry.epoch)
+}
+
+async fn state_after(
+    storage: &RemoteStorage,
+    segment: &SegmentMetadata,
+) -> Result<(RemoteState, LeaderEpochs), Error> {
+    let epochs = storage
+        .index(segment, IndexKind::LeaderEpoch)
+        .await?
+        .unwrap_or_default();
+    let producers = storage
+        .index(segment, IndexKind::ProducerSnapshot)
+        .await?
+        .unwrap_or_default();
+    let corrupt = |why| Error::corrupt(&format!("of segment {}", segment.id.id), why);
+    let state = RemoteState::parse(segment.end_offset + 1, &epochs, &producers).map_err(corrupt)?;
+    Ok((
+        state,
+        parse_epochs(&String::from_utf8_lossy(&epochs)).map_err(corrupt)?,
+    ))
+}
+
+/// The lowest offset from which the segments of this history reach `end` without a gap.
+fn contiguous_start(segments: &[SegmentMetadata], epochs: &LeaderEpochs, end: Offset) -> Offset {
+    // Two logs that have the same epoch at an offset are equal up to that offset.
+    let is_in_history = |segment: &&SegmentMetadata| {
+        segment.end_offset < end
+            && epochs.epoch_for(segment.end_offset) == Some(last_epoch(segment))
+    };
+    let mut ranges: Vec<_> = segments
+        .iter()
+        .filter(is_in_history)
+        .map(|s| (s.end_offset + 1, s.start_offset))
+        .collect();
+    ranges.sort_unstable();
+    let reach = |start: Offset, (to, from): &(Offset, Offset)| {
+        if *to >= start {
+            start.min(*from)
+        } else {
+            start
+        }
+    };
+    let start = ranges.iter().rev().fold(end, reach);
+    start.max(epochs.earliest().map_or(end, |entry| entry.start_offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use milena_base::{BrokerId, Timestamp, Uuid};
+    use milena_log::EpochEntry;
+    use milena_tiered::{SegmentId, SegmentState};
+
+    use super::*;
+
+    fn segment(start: i64, end: i64, epoch: i32) -> SegmentMetadata {
+        let partition = TopicIdPartition {
+            topic_id: Uuid::ONE,
+            partition: 0,
+        };
+        SegmentMetadata {
+            id: SegmentId {
+                topic: "t".into(),
+                partition,
+                id: Uuid::ONE,
+            },
+            start_offset: Offset(start),
+            end_offset: Offset(end),
+            broker: BrokerId(1),
+            max_timestamp: Timestamp(0),
+            event_timestamp: Timestamp(0),
+            epochs: vec![EpochEntry {
+                epoch: Epoch(epoch),
+                start_offset: Offset(start),
+            }],
+            size: 1,
+            custom_metadata: None,
+            state: SegmentState::CopyFinished,
+            is_txn_index_empty: true,
+        }
+    }
+
+    #[test]
+    fn a_log_starts_after_its_last_gap_which_a_truncated_history_does_not_fill() {
+        let mut epochs = LeaderEpochs::default();
+        epochs.assign(Epoch(1), Offset(0));
+        epochs.assign(Epoch(3), Offset(10));
+        let mut segments = vec![
+            segment(0, 9, 1),
+            segment(10, 24, 2),
+            segment(20, 29, 3),
+            segment(25, 39, 3),
+        ];
+        assert_eq!(contiguous_start(&segments, &epochs, Offset(40)), Offset(20));
+        segments.push(segment(10, 19, 3));
+        assert_eq!(contiguous_start(&segments, &epochs, Offset(40)), Offset(0));
+    }
+}

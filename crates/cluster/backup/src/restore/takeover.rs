@@ -1,0 +1,142 @@
+//! Keeps one generation from being continued by several new clusters. A restore or a recovery leaves markers in the
+//! bucket, named `GENERATION.ROLES.NODE.STATE.TIME`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use milena_base::Timestamp;
+use milena_config::NodeConfig;
+use milena_tiered::RemoteStorage;
+
+use super::{Backup, refuse};
+use crate::Error;
+use crate::layout::list;
+
+const BEGUN: &str = "begun";
+const DONE: &str = "done";
+/// An older attempt that is not done was interrupted.
+const ATTEMPT_MS_MAX: i64 = 60_000;
+/// An attempt that has seen no other is done within this time.
+const COMPLETION_WAIT: Duration = Duration::from_secs(5);
+
+/// This node's attempt to continue a generation.
+pub struct Takeover<'a> {
+    storage: &'a RemoteStorage,
+    prefix: String,
+    generation: String,
+    /// The letter `b` for the logs and `c` for the quorum. Separate nodes can restore them.
+    roles: &'static str,
+    node: i32,
+    is_repeated: bool,
+    /// Whether this node's own completed attempt is no obstacle.
+    may_redo: bool,
+}
+
+struct Marker {
+    node: i32,
+    is_done: bool,
+    time: Timestamp,
+}
+
+impl<'a> Takeover<'a> {
+    /// With `is_repeated`, attempts that are already done are ignored.
+    pub fn new(
+        storage: &'a RemoteStorage,
+        backup: &Backup,
+        config: &NodeConfig,
+        is_repeated: bool,
+    ) -> Takeover<'a> {
+        Takeover {
+            storage,
+            prefix: backup.layout.restores(),
+            generation: backup.generation.id.clone(),
+            roles: match (config.is_broker(), config.is_controller()) {
+                (true, true) => "bc",
+                (true, false) => "b",
+                (false, _) => "c",
+            },
+            node: config.node_id().0,
+            is_repeated,
+            may_redo: false,
+        }
+    }
+
+    /// A recovery writes only the quorum. It can be undone and repeated on the same node.
+    pub fn of_quorum(self) -> Takeover<'a> {
+        Takeover {
+            roles: "c",
+            may_redo: true,
+            ..self
+        }
+    }
+
+    /// Fails if another attempt is done.
+    pub async fn check(&self) -> Result<(), Error> {
+        let is_other = |it: &Marker| it.is_done && !(self.may_redo && it.node == self.node);
+        match self.markers().await?.into_iter().find(is_other) {
+            Some(marker) if !self.is_repeated => refuse(format!(
+                "generation {} was already restored or recovered on node {}, and doing so again would make a second \
+                 cluster with the same id. Format this node with --no-initial-controllers to join that one. Only if it \
+                 can never start again, pass --again",
+                self.generation, marker.node
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Each attempt writes before it lists, so of two concurrent ones at least one sees the other.
+    pub async fn begin(&self) -> Result<(), Error> {
+        self.mark(BEGUN).await?;
+        if !self.is_repeated && self.lowest_rival().await?.is_some() {
+            self.storage.runtime().sleep(COMPLETION_WAIT).await;
+            if let Some(rival) = self.lowest_rival().await?.filter(|id| *id < self.node) {
+                return refuse(format!(
+                    "node {rival} is continuing the same generation: empty this node's directories, and format it \
+                     with --no-initial-controllers to join that node"
+                ));
+            }
+        }
+        self.check().await
+    }
+
+    pub async fn complete(&self) -> Result<(), Error> {
+        self.mark(DONE).await.map_err(|error| {
+            Error::Local(format!(
+                "this node is ready to start, but the bucket cannot record that: {error}"
+            ))
+        })
+    }
+
+    async fn lowest_rival(&self) -> Result<Option<i32>, Error> {
+        let now = self.storage.runtime().now().wall;
+        let is_rival = |it: &Marker| it.node != self.node && now.0 - it.time.0 < ATTEMPT_MS_MAX;
+        let rivals = self.markers().await?.into_iter().filter(is_rival);
+        Ok(rivals.map(|marker| marker.node).min())
+    }
+
+    async fn mark(&self, state: &str) -> Result<(), Error> {
+        let (prefix, roles, node) = (&self.prefix, self.roles, self.node);
+        let now = self.storage.runtime().now().wall.0;
+        let key = format!("{prefix}{roles}.{node}.{state}.{now}");
+        let store = self.storage.store();
+        Ok(store.put(&key, Bytes::from_static(b"\n")).await?)
+    }
+
+    /// The markers of this generation that share a role with this attempt.
+    async fn markers(&self) -> Result<Vec<Marker>, Error> {
+        let parse = |key: &str| {
+            let name = key.strip_prefix(&self.prefix)?;
+            let [roles, node, state, time] = name.split('.').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let overlaps = roles.chars().any(|role| self.roles.contains(role));
+            overlaps.then_some(Marker {
+                node: node.parse().ok()?,
+                is_done: state == DONE,
+                time: Timestamp(time.parse::<i64>().ok()?.max(0)),
+            })
+        };
+        let objects = list(self.storage, &self.prefix).await?;
+        Ok(objects.iter().filter_map(|it| parse(&it.key)).collect())
+    }
+}

@@ -1,0 +1,114 @@
+//! The other generations of this cluster id.
+
+use milena_base::{Plant, Timestamp, planted};
+use milena_metadata::Image;
+use milena_node_dirs::recovery::{EPOCH_STEP, Generation, Origin};
+use milena_tiered::RemoteStorage;
+
+use crate::Error;
+use crate::blobs::{self, Heartbeat};
+use crate::layout::{Layout, VERSION_1, list};
+use crate::proof::OwnSignal;
+
+/// When a cluster begins a generation, its brokers write heartbeats of the previous one for at most this long.
+const CHANGEOVER_MS: i64 = 5_000;
+
+pub(super) struct Neighbors<'a> {
+    pub storage: &'a RemoteStorage,
+    pub cluster_id: &'a str,
+}
+
+impl Neighbors<'_> {
+    fn layout(&self, generation: &str) -> Layout {
+        Layout::new(self.storage, self.cluster_id, generation)
+    }
+
+    fn now(&self) -> Timestamp {
+        self.storage.runtime().now().wall
+    }
+
+    pub fn new_generation(&self, origin: Origin, parent: Option<&str>) -> Generation {
+        let mut random = [0; 8];
+        if !planted(Plant::BackupByClusterId) {
+            self.storage.runtime().fill_random(&mut random);
+        }
+        Generation::new(u64::from_be_bytes(random), origin, parent, self.now())
+    }
+
+    /// The generation for metadata that has none. It continues a backup of format version 1 if that has an earlier
+    /// state of this metadata.
+    pub async fn first_generation(&self, image: &Image) -> Result<Generation, Error> {
+        let mut objects = list(self.storage, &self.layout(VERSION_1).metadata_dir()).await?;
+        let earlier = match objects.pop() {
+            None => None,
+            Some(newest) => match blobs::read_metadata(self.storage, &newest.key).await {
+                Err(error) if error.is_damage() => None,
+                read => Some(read?),
+            },
+        };
+        let is_continued = |earlier: Image| {
+            let (then, now) = (earlier.provenance, image.provenance);
+            let mut topics = earlier.topics.iter();
+            then.offset <= now.offset
+                && (0..EPOCH_STEP).contains(&now.epoch.0.saturating_sub(then.epoch.0))
+                && topics.any(|topic| image.topics.get(topic.id).is_some())
+        };
+        Ok(if earlier.is_some_and(is_continued) {
+            self.new_generation(Origin::Upgraded, Some(VERSION_1))
+        } else {
+            self.new_generation(Origin::Founded, None)
+        })
+    }
+
+    /// Announces the own generation if necessary, and returns the others.
+    pub async fn others(&self, own: &Generation) -> Result<Vec<Generation>, Error> {
+        let layout = self.layout(&own.id);
+        let dir = layout.generations_dir();
+        let objects = list(self.storage, &dir).await?;
+        let names = objects.iter().filter_map(|it| it.key.strip_prefix(&dir));
+        let mut others: Vec<_> = names.filter_map(Generation::parse).collect();
+        if !others.contains(own) {
+            let (signal, key) = (OwnSignal::of(&layout), format!("{dir}{own}"));
+            signal.write(self.storage, &key, "\n".into()).await?;
+        }
+        others.retain(|other| other.id != own.id);
+        Ok(others)
+    }
+
+    pub async fn has_version_1(&self) -> Result<bool, Error> {
+        let dir = self.layout(VERSION_1).metadata_dir();
+        Ok(!list(self.storage, &dir).await?.is_empty())
+    }
+
+    /// Describes another cluster that uses the same remote segments: one that has continued this generation, or one
+    /// that is running.
+    pub async fn second_writer(
+        &self,
+        own: &Generation,
+        others: &[Generation],
+    ) -> Result<Option<String>, Error> {
+        if let Some(child) = others.iter().find(|other| other.is_child_of(&own.id)) {
+            return Ok(Some(format!(
+                "another cluster has continued this cluster's generation {} as generation {} ({})",
+                own.id,
+                child.id,
+                child.origin.name()
+            )));
+        }
+        for other in others {
+            let is_recent = |heartbeat: &Heartbeat| {
+                let silence_ms_max = 3 * heartbeat.period.as_millis() as i64 + CHANGEOVER_MS;
+                heartbeat.time.0 > own.started.0.saturating_add(CHANGEOVER_MS)
+                    && self.now().0.saturating_sub(heartbeat.time.0) < silence_ms_max
+            };
+            let heartbeats = Heartbeat::all(self.storage, &self.layout(&other.id)).await?;
+            if heartbeats.iter().flatten().any(is_recent) {
+                let id = &other.id;
+                return Ok(Some(format!(
+                    "another cluster with this cluster's id is writing generation {id}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+}

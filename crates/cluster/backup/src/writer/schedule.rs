@@ -1,0 +1,346 @@
+//! Decides when a broker backs up, looks for a second writer, and requests a new generation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use milena_base::{Instant, Now, Timestamp};
+use milena_metadata::Image;
+use milena_node_dirs::recovery::{Generation, Origin};
+use milena_tiered::catalog;
+use tracing::{error, info, warn};
+
+use super::claims::Claims;
+use super::neighbors::Neighbors;
+use super::{
+    Host, Leadership, Progress, Round, Settings, Status, Writer, has_tiered_topic, led_partitions,
+};
+use crate::Error;
+use crate::layout::{VERSION_1, list};
+
+/// How often the configuration is read.
+const TICK: Duration = Duration::from_millis(250);
+/// The longest wait before a failed backup is retried, and between two looks for a second writer.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// A broker delays its request for a generation by this much for each broker before it, so that usually one is made.
+const PROPOSAL_DELAY: Duration = Duration::from_secs(1);
+const PROPOSAL_RETRY: Duration = Duration::from_secs(10);
+const UNCHECKED: &str = "the broker has not looked for a second writer yet";
+
+/// A generation that the controller has not recorded yet.
+struct Proposal {
+    generation: Generation,
+    due: Instant,
+    was_sent: bool,
+}
+
+/// The state that ends with a generation.
+#[derive(Default)]
+struct Term {
+    generation: Option<Generation>,
+    proposal: Option<Proposal>,
+    progress: Progress,
+    leadership: Leadership,
+    last_backup: Option<Instant>,
+    /// Whether the next backup does not wait for a long interval.
+    is_urgent: bool,
+    last_watch: Option<Instant>,
+    /// Whether a look for a second writer has succeeded.
+    is_watched: bool,
+    second_writer: Option<String>,
+    complete_at: Option<Timestamp>,
+}
+
+struct Schedule<H> {
+    writer: Arc<Writer<H>>,
+    claims: Claims,
+    term: Term,
+    /// When backups were enabled in this process.
+    enabled_at: Option<Timestamp>,
+}
+
+pub(super) fn run<H: Host>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
+    let identity = &writer.identity;
+    let claims = Claims::load(
+        identity.disk.clone(),
+        identity.checkpoint.clone(),
+        identity.node,
+    );
+    // A copy must not delete its original's segments before it has noticed the original.
+    if claims.exist() {
+        writer.suspend_deletions(Some(UNCHECKED));
+    }
+    let mut schedule = Schedule {
+        writer,
+        claims,
+        term: Term::default(),
+        enabled_at: None,
+    };
+    async move {
+        loop {
+            schedule.writer.storage.runtime().sleep(TICK).await;
+            schedule.tick().await;
+        }
+    }
+}
+
+fn is_due(last: Option<Instant>, wait: Duration, now: Instant) -> bool {
+    last.is_none_or(|last| now.since(last) >= wait)
+}
+
+impl<H: Host> Schedule<H> {
+    fn now(&self) -> Now {
+        self.writer.storage.runtime().now()
+    }
+
+    fn neighbors(&self) -> Neighbors<'_> {
+        Neighbors {
+            storage: &self.writer.storage,
+            cluster_id: &self.writer.identity.cluster_id,
+        }
+    }
+
+    async fn tick(&mut self) {
+        let Some(image) = self.writer.host.image() else {
+            return;
+        };
+        let Some(settings) = self.writer.host.settings() else {
+            (self.term, self.enabled_at) = (Term::default(), None);
+            self.writer.suspend_deletions(None);
+            return self.writer.host.publish(None);
+        };
+        let generation = Generation::of(&image);
+        if generation != self.term.generation {
+            self.term = Term {
+                generation,
+                ..Term::default()
+            };
+        }
+        // The broker reports a store that it may not write to.
+        if let Some(rank) = self.writer.rank(&image)
+            && self.writer.storage.gate().may_write()
+            && let Err(error) = self.advance(&image, settings, rank).await
+        {
+            self.writer.host.report(Err(error));
+        }
+        self.publish(settings);
+    }
+
+    fn publish(&mut self, settings: Settings) {
+        let (term, now) = (&self.term, self.now().wall);
+        let enabled_at = *self.enabled_at.get_or_insert(now);
+        let unchecked = (term.generation.is_some() && !term.is_watched).then_some(UNCHECKED);
+        let reason = term.second_writer.as_deref().or(unchecked);
+        self.writer.suspend_deletions(reason);
+        // The report lasts until the operator allows deletions again.
+        let generation = term.generation.as_ref();
+        let split =
+            generation.filter(|it| it.origin == Origin::SecondWriter && !settings.may_delete);
+        self.writer.host.publish(Some(Status {
+            interval: settings.interval,
+            complete_at: term.complete_at.unwrap_or(enabled_at),
+            second_writer: term.second_writer.clone().or(split.map(describe_split)),
+        }));
+    }
+
+    async fn advance(
+        &mut self,
+        image: &Image,
+        settings: Settings,
+        rank: usize,
+    ) -> Result<(), Error> {
+        let now = self.now().mono;
+        if self.term.proposal.is_some() {
+            return self.propose(now);
+        }
+        let is_watch_due = is_due(
+            self.term.last_watch,
+            settings.interval.min(RETRY_INTERVAL),
+            now,
+        );
+        if is_watch_due {
+            self.term.last_watch = Some(now);
+        }
+        let Some(generation) = self.term.generation.clone() else {
+            if is_watch_due {
+                let first = self.neighbors().first_generation(image).await?;
+                self.request(first, rank);
+            }
+            return self.propose(now);
+        };
+        if is_watch_due {
+            self.watch(image, &generation, rank).await?;
+            self.publish(settings);
+        }
+        let mut result = Ok(());
+        if self.is_backup_due(image, settings, now) {
+            result = self.back_up(image, &generation, settings, rank).await;
+            (self.term.last_backup, self.term.is_urgent) = (Some(now), result.is_err());
+        } else if !is_watch_due {
+            return Ok(());
+        }
+        result.and(self.assess(image, &generation).await)
+    }
+
+    fn is_backup_due(&mut self, image: &Image, settings: Settings, now: Instant) -> bool {
+        let (term, node) = (&mut self.term, self.writer.identity.node);
+        let led = || {
+            led_partitions(image, node)
+                .into_iter()
+                .map(|it| it.0)
+                .collect()
+        };
+        // The former leader's next backup drops the partition's offsets, so they must not wait for the interval.
+        term.is_urgent |= term.leadership.has_grown(image.provenance.offset, led);
+        let wait_max = if term.is_urgent {
+            RETRY_INTERVAL
+        } else {
+            Duration::MAX
+        };
+        // A restore rebuilds the topic of remote segments, so that topic has to be in the first backup.
+        term.is_watched
+            && term.proposal.is_none()
+            && is_due(term.last_backup, settings.interval.min(wait_max), now)
+            && (image.topics.id(catalog::TOPIC).is_some() || !has_tiered_topic(image))
+    }
+
+    fn request(&mut self, generation: Generation, rank: usize) {
+        self.term.proposal = Some(Proposal {
+            generation,
+            due: self.now().mono + PROPOSAL_DELAY * rank.min(10) as u32,
+            was_sent: false,
+        });
+    }
+
+    fn propose(&mut self, now: Instant) -> Result<(), Error> {
+        let Some(proposal) = self.term.proposal.as_mut().filter(|it| it.due <= now) else {
+            return Ok(());
+        };
+        proposal.due = now + PROPOSAL_RETRY;
+        self.writer.host.propose(&proposal.generation);
+        if !std::mem::replace(&mut proposal.was_sent, true) {
+            return Ok(());
+        }
+        Err(Error::local(
+            "the controller has not recorded a generation. It may be unavailable, or deny this broker to alter the \
+             cluster's configs",
+        ))
+    }
+
+    /// Leaves a generation that another history has written to.
+    fn split(&mut self, generation: &Generation, rank: usize) {
+        let neighbors = self.neighbors();
+        let next = neighbors.new_generation(Origin::SecondWriter, Some(&generation.id));
+        self.set_second_writer(Some(describe_split(&next)));
+        self.request(next, rank);
+    }
+
+    fn set_second_writer(&mut self, found: Option<String>) {
+        if let Some(found) = found.as_ref().filter(|_| found != self.term.second_writer) {
+            self.writer.suspend_deletions(Some(found));
+            error!(
+                "Remote storage has a second writer: {found}. Nothing is deleted from the store, and both histories \
+                 stay restorable. See docs/operations/backup.md."
+            );
+        }
+        self.term.second_writer = found;
+    }
+
+    async fn watch(&mut self, image: &Image, own: &Generation, rank: usize) -> Result<(), Error> {
+        let (storage, layout) = (&self.writer.storage, self.writer.layout(own));
+        if self.claims.is_contested(storage, &layout, image).await? {
+            self.split(own, rank);
+            return Ok(());
+        }
+        let neighbors = self.neighbors();
+        let others = neighbors.others(own).await?;
+        let second_writer = neighbors.second_writer(own, &others).await?;
+        if !self.term.is_watched {
+            let mut ids = Vec::from_iter(others.iter().map(|other| other.id.as_str()));
+            ids.extend(neighbors.has_version_1().await?.then_some(VERSION_1));
+            log_generations(own, &ids);
+        }
+        self.set_second_writer(second_writer);
+        self.term.is_watched = true;
+        Ok(())
+    }
+
+    async fn back_up(
+        &mut self,
+        image: &Image,
+        generation: &Generation,
+        settings: Settings,
+        rank: usize,
+    ) -> Result<(), Error> {
+        let writer = self.writer.clone();
+        let (storage, layout) = (&*writer.storage, &writer.layout(generation));
+        let Some(sole_writer) = self.claims.renew(storage, layout, image).await? else {
+            self.split(generation, rank);
+            return Ok(());
+        };
+        let round = Round {
+            host: &writer.host,
+            storage,
+            layout,
+            image,
+            node: writer.identity.node,
+            sole_writer,
+            may_delete: settings.may_delete && storage.gate().may_delete(),
+        };
+        let mut metadata = Ok(());
+        if rank == 0 {
+            metadata = round.back_up_metadata().await;
+        }
+        let earlier = self.claims.earlier_keys(layout, image);
+        let partitions = round.back_up_partitions(&mut self.term.progress, &earlier);
+        let Some(truncated) = metadata.and(partitions.await)? else {
+            writer.host.report(Ok(()));
+            return Ok(());
+        };
+        let id = &generation.id;
+        warn!(
+            "{truncated} has lost records that are backed up. Generation {id} keeps them, and a new one begins."
+        );
+        self.request(
+            self.neighbors().new_generation(Origin::Truncated, Some(id)),
+            rank,
+        );
+        Ok(())
+    }
+
+    /// Finds the time of the last backup that has the parts of all brokers.
+    async fn assess(&mut self, image: &Image, generation: &Generation) -> Result<(), Error> {
+        let (storage, layout) = (&self.writer.storage, self.writer.layout(generation));
+        let mut objects = list(storage, &layout.metadata_dir()).await?;
+        objects.extend(list(storage, &layout.positions_dir()).await?);
+        let found = layout.complete_at(&objects, image);
+        self.term.complete_at = self
+            .term
+            .complete_at
+            .max(found.or(Some(generation.started)));
+        Ok(())
+    }
+}
+
+fn describe_split(next: &Generation) -> String {
+    format!(
+        "another copy of this cluster has written to generation {}, so this cluster continues as generation {}",
+        next.parent.as_deref().unwrap_or_default(),
+        next.id
+    )
+}
+
+fn log_generations(own: &Generation, others: &[&str]) {
+    let (id, list) = (&own.id, others.join(", "));
+    if others.is_empty() {
+        info!("Backups are written to generation {id}.");
+    } else if own.origin == Origin::Founded {
+        warn!(
+            "Backups are written to generation {id}. Remote storage also has a backup of another cluster with this id, \
+             which is kept: {list}. If these nodes were formatted after a loss, stop them and run milena restore --list."
+        );
+    } else {
+        info!(
+            "Backups are written to generation {id}. The backups of other generations are kept: {list}."
+        );
+    }
+}

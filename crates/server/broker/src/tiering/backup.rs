@@ -1,0 +1,121 @@
+//! Gives the backup writer access to this broker.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use milena_backup::Error;
+use milena_backup::writer::{self, Host, Identity, LedPartition, Settings, Status};
+use milena_base::TopicIdPartition;
+use milena_metadata::{ConfigResource, Image};
+use milena_node_dirs::recovery::{GENERATION, Generation, Origin, REMOTE_DELETION};
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use milena_protocol::{IncrementalAlterConfigsRequest, Str};
+use milena_tiered::RemoteStorage;
+
+use super::health::BackupReporter;
+use crate::broker::Broker;
+use crate::counts::backup::BackupState;
+use crate::events::ask::Ask;
+use crate::events::mailbox::Post;
+use crate::events::metadata::ToControllerEvent;
+
+pub const BACKUP_INTERVAL: &str = "remote.storage.backup.interval.ms";
+
+/// Starts the backup writer of a broker with remote storage, before its mailboxes run. `post` delivers an effect from
+/// any thread.
+pub fn start_backups(broker: &Broker, post: impl Fn(Post) + Send + Sync + 'static) {
+    let Some(storage) = broker.remote.storage.clone() else {
+        return;
+    };
+    let (view, layers) = (&broker.view, broker.view.layers());
+    let identity = Identity {
+        cluster_id: view.settings.cluster_id.clone(),
+        node: view.node().0,
+        disk: broker.partitions.dirs.disk.clone(),
+        checkpoint: layers.current().metadata_log_dir().join(writer::CHECKPOINT),
+    };
+    let host = ThisBroker {
+        broker: broker.clone(),
+        storage: storage.clone(),
+        reporter: Mutex::new(BackupReporter::new(view.clone())),
+        post: Box::new(post),
+    };
+    writer::run(host, storage, identity);
+}
+
+struct ThisBroker {
+    broker: Broker,
+    storage: Arc<RemoteStorage>,
+    reporter: Mutex<BackupReporter>,
+    post: Box<dyn Fn(Post) + Send + Sync>,
+}
+
+impl Host for ThisBroker {
+    fn settings(&self) -> Option<Settings> {
+        let layers = self.broker.view.layers();
+        let config = layers.current();
+        let interval = u64::try_from(config.long(BACKUP_INTERVAL)).ok()?;
+        (!config.boolean("remote.storage.read.only")).then(|| Settings {
+            interval: Duration::from_millis(interval),
+            may_delete: config.boolean(REMOTE_DELETION),
+        })
+    }
+
+    fn image(&self) -> Option<Arc<Image>> {
+        let (view, image) = (&self.broker.view, self.broker.view.image());
+        let registered = image.cluster.broker(view.node().0)?;
+        (registered.epoch == view.broker_epoch()).then_some(image)
+    }
+
+    fn led(&self, id: TopicIdPartition) -> Option<LedPartition> {
+        let hosted = self.broker.partitions.hosted(id)?;
+        let partition = &hosted.partition;
+        Some(LedPartition {
+            leader_epoch: partition.leader_view().ok()?.leader_epoch,
+            high_watermark: partition.high_watermark(),
+            reader: (**partition.reader()).clone(),
+            is_compacted: hosted.is_compacted(),
+            delete_retention_ms: partition.with_log(|log| log.options().delete_retention_ms)?,
+        })
+    }
+
+    fn propose(&self, generation: &Generation) {
+        let set = |name: &'static str, value: String| AlterableConfig {
+            name: name.into(),
+            value: Some(value.into()),
+            ..AlterableConfig::default()
+        };
+        let mut configs = vec![set(GENERATION, generation.to_string())];
+        if generation.origin == Origin::SecondWriter {
+            configs.push(set(REMOTE_DELETION, "false".into()));
+        }
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![AlterConfigsResource {
+                resource_type: ConfigResource::BROKER,
+                resource_name: Str::EMPTY,
+                configs,
+            }],
+            validate_only: false,
+        };
+        let ask = Box::new(Ask::own(request, None));
+        (self.post)(ToControllerEvent::Ask(ask).into());
+    }
+
+    fn report(&self, result: Result<(), Error>) {
+        let result = result.map_err(|error| error.to_string());
+        let mut reporter = self.reporter.lock().expect("no panic while held");
+        reporter.report(result, self.storage.runtime().now().mono);
+    }
+
+    fn publish(&self, status: Option<Status>) {
+        self.broker
+            .view
+            .counts
+            .backup
+            .set(status.map(|status| BackupState {
+                interval: status.interval,
+                complete_at: status.complete_at,
+                second_writer: status.second_writer,
+            }));
+    }
+}

@@ -1,0 +1,14 @@
+//! An operator's mistakes with backups, restores and quorum recoveries.
+
+use milena_sim::plan::{Mistake, Plan};
+use milena_sim::{Transcript, run};
+
+#[test]
+fn no_mistake_loses_a_restorable_record() {
+    for seed in 0..Mistake::ALL.len() as u64 {
+        let outcome = run(&Plan::with_backups(seed), Transcript::default());
+        let command = format!("cargo xtask sim --backups --seed {seed}");
+        assert_eq!(outcome.failure, None, "{command}");
+        assert!(outcome.figures.read > 50, "{command}");
+    }
+}
