@@ -86,6 +86,20 @@ groups:
           severity: warning
         annotations:
           summary: Backups to remote storage fail.
+      - alert: BackupOld
+        expr: min(milena_backup_age_seconds) > 3 * max(milena_backup_interval_seconds) + 30
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: There is no recent complete backup.
+      - alert: SecondWriter
+        expr: milena_backup_second_writer > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Another cluster writes to this cluster's remote storage.
       - alert: UploadsLag
         expr: kafka_server_brokertopicmetrics_remotecopylagsegments{topic!=""} > 10
         for: 30m

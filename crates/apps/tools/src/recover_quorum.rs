@@ -145,6 +145,9 @@ fn recover(
     if !is_read_only && !options.has("skip-probe") {
         require_stopped(&recovery, config)?;
     }
+    if let Some(bucket) = bucket.as_ref().filter(|_| !is_read_only) {
+        bucket.require_stopped()?;
+    }
     out(if is_read_only { COPY_WARNING } else { WARNING });
     confirm(options, &recovery.cluster_id)?;
     let generation = Generation::of(&recovery.contents.image);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_backup::Error;
-use milena_backup::restore::{Backup, Takeover};
+use milena_backup::restore::{Backup, Takeover, require_stopped};
 use milena_config::NodeConfig;
 use milena_node_dirs::recovery::{Generation, Recovery};
 use milena_object_store::Opened;
@@ -61,6 +61,17 @@ impl Bucket {
         }
     }
 
+    /// Heartbeats also show a cluster that this node cannot reach.
+    pub fn require_stopped(&self) -> Result<(), String> {
+        let stopped = require_stopped(&self.remote.storage, &self.backups);
+        match within(&self.remote, stopped) {
+            Err(Error::Refused(reason)) => return Err(format!("Nothing was changed: {reason}.")),
+            Err(error) => warn_unread(&error),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
     /// Runs a recovery, unless another node has already continued the same generation.
     pub fn once<T>(
         &self,
@@ -101,6 +112,6 @@ fn within<T>(remote: &Opened, request: impl Future<Output = Result<T, Error>>) -
 
 fn warn_unread(reason: &dyn std::fmt::Display) {
     out(format_args!(
-        "Warning: cannot check whether remote storage has a newer backup: {reason}.\n"
+        "Warning: cannot check the backups in remote storage: {reason}.\n"
     ));
 }

@@ -20,6 +20,7 @@ mod doctor;
 mod doctor_remedies;
 mod fetching;
 mod first_run;
+mod generations;
 mod history;
 mod keys;
 mod librdkafka;

@@ -37,6 +37,7 @@ fn rules_and_dashboard_use_exported_metrics() {
     let url = format!("file://{}", bucket.path().display());
     let home = Home::new()
         .with("metrics.listener", "127.0.0.1:0")
+        .with("remote.storage.backup.interval.ms", "60000")
         .with("remote.storage.url", &url);
     let node = home.start();
     produce(&node, "2");

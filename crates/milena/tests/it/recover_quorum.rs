@@ -180,13 +180,18 @@ fn an_old_copy_from_a_broker_restored_at_another_address_loses_no_records() {
     let lost_id = producer_id(&nodes[0]);
     nodes.remove(0).stop();
 
+    let (succeeded, printed) = recover(&restored, &["--confirm", &cluster_id()]);
+    assert!(
+        !succeeded && printed.contains("controller 1 at"),
+        "{printed}"
+    );
+    original.kill();
     recover_confirmed(&restored);
     fs::remove_dir_all(brokers[0].data().join(LOG)).unwrap();
     for broker in &mut brokers {
         use_controller(broker, ports[1]);
     }
     // Broker 3 keeps its newer metadata log, which is safe only once the original controller is gone.
-    original.kill();
     let _controller = restored.start();
     let nodes = start_all(&brokers);
     let recovered = partition(&nodes[1], "t", 2);
@@ -199,6 +204,33 @@ fn an_old_copy_from_a_broker_restored_at_another_address_loses_no_records() {
     let stray = brokers[1].data().join(stray.expect("the log was kept"));
     let kept = fs::read(stray.join("00000000000000000000.log")).unwrap();
     assert_eq!(kept, late);
+    let (_, printed) = milena(&["doctor", "--bootstrap-server", &nodes[0].address]);
+    assert!(printed.contains("No topic claims 1 directory"), "{printed}");
+}
+
+#[test]
+fn a_broker_that_kept_running_stops_instead_of_following_older_metadata() {
+    let ports = free_ports::<1>();
+    let [mut controller, broker] =
+        [(1, "controller"), (2, "broker")].map(|(id, roles)| member(id, roles, &ports));
+    let original = controller.start();
+    let mut node = broker.start();
+    let backup = controller.path().join("backup");
+    copy(&controller.data().join(LOG), &backup);
+    assert_eq!(create(&node.address, "late"), 0);
+    assert_eq!(write(&node, "late"), 0);
+    original.kill();
+    fs::remove_dir_all(controller.data().join(LOG)).unwrap();
+    copy(&backup, &controller.data().join(LOG));
+    use_controller(&mut controller, ports[0]);
+
+    let (succeeded, printed) = recover(&controller, &["--confirm", &cluster_id()]);
+    assert!(!succeeded && printed.contains("broker 2 at"), "{printed}");
+    succeed(&controller, &["--confirm", &cluster_id(), "--skip-probe"]);
+    let _recovered = controller.start();
+    assert!(!node.ended_well());
+    broker.wait_for_log("recovered while this broker was running");
+    assert!(broker.data().join("late-0").exists());
 }
 
 #[test]

@@ -34,7 +34,7 @@ const TIERED: [(&str, &str); 3] = [
 const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
 const LATEST_TIERED: i64 = -5;
 
-fn with_backups(home: Home, bucket: &Path) -> Home {
+pub fn with_backups(home: Home, bucket: &Path) -> Home {
     home.with(
         "remote.storage.url",
         &format!("file://{}", bucket.display()),
@@ -50,27 +50,27 @@ fn with_backups(home: Home, bucket: &Path) -> Home {
 }
 
 /// The only voter of a restored cluster needs a fixed port.
-fn empty_node(bucket: &Path) -> Home {
+pub fn empty_node(bucket: &Path) -> Home {
     with_backups(home(1, "broker,controller", &free_ports::<1>()), bucket)
 }
 
-fn restore(home: &Home, args: &[&str]) -> (bool, String) {
+pub fn restore(home: &Home, args: &[&str]) -> (bool, String) {
     milena(&[&["restore", "-c", &properties_file(home)], args].concat())
 }
 
-fn restored(home: &Home, args: &[&str]) -> String {
+pub fn restored(home: &Home, args: &[&str]) -> String {
     let (succeeded, printed) = restore(home, args);
     assert!(succeeded, "{printed}");
     printed
 }
 
-fn refused(home: &Home, args: &[&str], reason: &str) {
+pub fn refused(home: &Home, args: &[&str], reason: &str) {
     let (succeeded, printed) = restore(home, args);
     assert!(!succeeded && printed.contains(reason), "{printed}");
 }
 
 /// The source, the number of offsets and the number of lost ones in a topic's row.
-fn row(printed: &str, topic: &str) -> Option<(String, i64, i64)> {
+pub fn row(printed: &str, topic: &str) -> Option<(String, i64, i64)> {
     let line = printed
         .lines()
         .find(|line| line.starts_with(&format!("{topic} ")))?;
@@ -87,11 +87,12 @@ fn row(printed: &str, topic: &str) -> Option<(String, i64, i64)> {
 }
 
 /// Waits until two more backups have begun, so one has begun and ended after this call.
-fn wait_for_backup(bucket: &Path) {
+pub fn wait_for_backup(bucket: &Path) {
     let newest = || {
         files(bucket)
             .into_keys()
-            .rfind(|path| path.parent().unwrap().ends_with("metadata"))
+            .filter(|path| path.parent().unwrap().ends_with("metadata"))
+            .max_by_key(|path| path.file_name().map(ToOwned::to_owned))
     };
     for _ in 0..2 {
         let before = newest();
@@ -99,7 +100,7 @@ fn wait_for_backup(bucket: &Path) {
     }
 }
 
-fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for path in fs::read_dir(dir)
         .into_iter()
@@ -132,7 +133,7 @@ fn record(number: i64) -> bytes::Bytes {
     builder.build().to_bytes()
 }
 
-fn write(wire: &mut Wire, topic: &str, numbers: std::ops::Range<i64>) {
+pub fn write(wire: &mut Wire, topic: &str, numbers: std::ops::Range<i64>) {
     for number in numbers {
         let response = wire.produce(topic, record(number), -1);
         assert_eq!((response.error_code, response.base_offset), (0, number));
@@ -140,7 +141,7 @@ fn write(wire: &mut Wire, topic: &str, numbers: std::ops::Range<i64>) {
 }
 
 /// The committed values, and all values by offset.
-fn read(wire: &mut Wire, topic: &str) -> (Vec<String>, BTreeMap<i64, String>) {
+pub fn read(wire: &mut Wire, topic: &str) -> (Vec<String>, BTreeMap<i64, String>) {
     let end = wire.log_end(topic);
     let (mut offset, mut committed, mut all) = (
         wire.list_offset(topic, 0, -2).2,
@@ -179,7 +180,7 @@ fn read(wire: &mut Wire, topic: &str) -> (Vec<String>, BTreeMap<i64, String>) {
     (committed, all)
 }
 
-fn commit(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
+pub fn commit(wire: &mut Wire, group: &str, topic: &str, offset: i64) {
     let find = FindCoordinatorRequest {
         coordinator_keys: vec![Str::copy(group)],
         ..Default::default()
@@ -209,14 +210,14 @@ fn committed_offset(wire: &mut Wire, group: &str, topic: &str) -> i64 {
     })
 }
 
-fn run(node: &Node, name: &str, args: &str) -> String {
+pub fn run(node: &Node, name: &str, args: &str) -> String {
     let (status, printed, errors) = tool(node, name, &args.split(' ').collect::<Vec<_>>());
     assert_eq!(status, 0, "{printed}{errors}");
     printed
 }
 
 /// A node with 30 records in a tiered, a compacted and a plain topic. Some of the tiered ones are only local.
-fn filled(bucket: &Path) -> (Home, Node) {
+pub fn filled(bucket: &Path) -> (Home, Node) {
     let home = with_backups(Home::new(), bucket);
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -426,6 +427,7 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     let home = empty_node(bucket.path());
     refused(&home, &[], "has no backup");
     let (_original, node) = filled(bucket.path());
+    let table = Wire::connect(&node.address).topic_id("table");
     wait_for_backup(bucket.path());
     refused(&home, &[], "is still writing to this bucket");
     refused(
@@ -440,7 +442,7 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     );
     node.kill();
 
-    // A damaged metadata backup is replaced by the one before it. A damaged piece of a log stops the restore.
+    // A damaged metadata backup is replaced by the one before it. A damaged piece of a log needs a flag.
     let last = |dir: &str| {
         files(bucket.path())
             .into_iter()
@@ -449,11 +451,14 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     };
     let (metadata, bytes) = last("/metadata/");
     fs::write(metadata, &bytes[..bytes.len() - 1]).unwrap();
-    let (piece, bytes) = last("/logs/");
+    let (piece, bytes) = last(&format!("/logs/{table}/"));
     fs::write(&piece, &bytes[..bytes.len() - 1]).unwrap();
     let interrupted = empty_node(bucket.path());
     refused(&interrupted, &["--read-only"], "is corrupt");
-    assert!(!interrupted.data().join("meta.properties").exists());
+    refused(&interrupted, &["--dry-run"], "is corrupt");
+    let rest = restored(&interrupted, &["--read-only", "--accept-loss"]);
+    let (_, offsets, lost) = row(&rest, "table").unwrap();
+    assert!(offsets >= 20 && lost > 0 && offsets + lost == 30, "{rest}");
     fs::write(piece, bytes).unwrap();
 
     let before = files(bucket.path());

@@ -25,7 +25,7 @@ const ADMIN: &str = "Authorization: Basic YWRtaW46YWRtaW4tcHc=\r\n";
 const BOB: &str = "Authorization: Basic Ym9iOmJvYi1wdw==\r\n";
 const WRONG: &str = "Authorization: Basic Ym9iOndyb25n\r\n";
 
-fn with_registry(home: Home, port: u16) -> Home {
+pub fn with_registry(home: Home, port: u16) -> Home {
     home.with("schema.registry.listener", &format!("127.0.0.1:{port}"))
 }
 
@@ -58,7 +58,7 @@ fn schema(field: &str) -> String {
     json!({"schema": schema.to_string()}).to_string()
 }
 
-fn register(port: u16, subject: &str, login: &str, field: &str) -> Value {
+pub fn register(port: u16, subject: &str, login: &str, field: &str) -> Value {
     let line = format!("POST /subjects/{subject}/versions");
     call(port, &line, login, &schema(field))
 }

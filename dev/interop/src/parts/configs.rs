@@ -91,6 +91,7 @@ const OWN: &[&str] = &[
     "controller.quorum.auto.join.voters.max",
     "controller.quorum.auto.join.voters.odd",
     "log.dir.reserve.bytes",
+    "remote.storage.backup.generation",
     "remote.storage.backup.interval.ms",
     "remote.storage.cache.bytes",
     "remote.storage.deletion.enable",

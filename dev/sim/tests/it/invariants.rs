@@ -60,5 +60,5 @@ fn each_sentence_has_its_number_and_says_what_holds_it() {
         let says = names(line).next().is_some() || line.contains(" this yet");
         assert!(says, "{line}");
     }
-    assert_eq!((invariants, faults), (60, 30));
+    assert_eq!((invariants, faults), (61, 30));
 }

@@ -34,14 +34,11 @@ pub(super) async fn running<'a>(
 }
 
 /// Generations share their remote segments, so none of them may be running.
-pub(super) async fn require_stopped(
-    storage: &RemoteStorage,
-    backups: &[Backup],
-) -> Result<(), Error> {
+pub async fn require_stopped(storage: &RemoteStorage, backups: &[Backup]) -> Result<(), Error> {
     match running(storage, backups).await? {
         None => Ok(()),
         Some(backup) => refuse(format!(
-            "cluster {} is still writing to this bucket, in generation {}: stop it, or restore a copy with --read-only",
+            "cluster {} is still writing to this bucket, in generation {}: stop it, or make a copy with --read-only",
             backup.cluster_id, backup.generation.id
         )),
     }

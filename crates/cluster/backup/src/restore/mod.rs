@@ -28,6 +28,7 @@ use milena_node_dirs::recovery::{
 use milena_tiered::RemoteStorage;
 
 pub use generations::{Backup, choose};
+pub use liveness::require_stopped;
 pub use offsets::DroppedOffsets;
 pub use plan::{Findings, PartitionPlan, Plan, Source};
 pub use removal::remove;
@@ -141,7 +142,7 @@ pub async fn restore(
         takeover.check().await?;
     }
     if !target.is_read_only {
-        liveness::require_stopped(storage, &plan.backups).await?;
+        require_stopped(storage, &plan.backups).await?;
     }
     if config.is_broker() {
         logs::write_all(storage, plan, &disk, &dirs[..config.log_dirs().len()]).await?;

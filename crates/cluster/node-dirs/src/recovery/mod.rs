@@ -10,6 +10,7 @@ mod generation;
 mod logs;
 mod read;
 mod restore;
+mod schemas;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -164,6 +165,9 @@ impl Recovery {
         };
         let mut image = self.contents.image;
         access.apply(&mut image)?;
+        if let Some(topic) = schemas::SchemaTopic::of(config) {
+            topic.add(&mut image, None, now)?;
+        }
         let records = advance::records(image, now, epochs)?;
         // A log directory may only contain partitions, so the copy lies inside the metadata partition.
         let copy = self.dir.join(format!("before-recovery-{}", now.0));

@@ -10,6 +10,7 @@ use milena_metadata::Image;
 use milena_protocol::MetadataRecord;
 use milena_raft::{OffsetAndEpoch, VoterSet};
 
+use super::schemas::SchemaTopic;
 use super::{RecoveryError, StoreAccess, advance, sole_voter, write_snapshot};
 use crate::metadata_log::{at, metadata_partition_dir};
 
@@ -17,6 +18,7 @@ use crate::metadata_log::{at, metadata_partition_dir};
 pub struct RestoredQuorum {
     log_dir: PathBuf,
     voters: Option<VoterSet>,
+    schema_topic: Option<SchemaTopic>,
 }
 
 impl RestoredQuorum {
@@ -29,6 +31,7 @@ impl RestoredQuorum {
         Ok(RestoredQuorum {
             log_dir: config.metadata_log_dir().to_owned(),
             voters: sole_voter(config, image, directory_id, false)?,
+            schema_topic: SchemaTopic::of(config),
         })
     }
 
@@ -42,6 +45,9 @@ impl RestoredQuorum {
         now: Timestamp,
     ) -> Result<(), RecoveryError> {
         access.apply(&mut image)?;
+        if let Some(topic) = &self.schema_topic {
+            topic.add(&mut image, Some(broker), now)?;
+        }
         let last = image.provenance;
         let epochs = advance::Epochs::at(now, Some(last.timestamp));
         let end = OffsetAndEpoch::new(last.offset.0 + 1, last.epoch.0);

@@ -1,0 +1,210 @@
+//! An operator's mistakes with backups and restores, and the commands that list and remove generations.
+
+use std::fs;
+use std::path::Path;
+
+use milena_base::Uuid;
+use milena_testkit::free_ports;
+
+use crate::cluster::until;
+use crate::lost_metadata::copy;
+use crate::node::Home;
+use crate::recover_quorum::{milena, properties_file};
+use crate::restore::{
+    commit, empty_node, files, filled, read, refused, restore, restored, row, run, wait_for_backup,
+    with_backups, write,
+};
+use crate::schema_registry::{register, with_registry};
+use crate::transactional::offset_of_group;
+use crate::wire::Wire;
+
+/// The ids that `--list` shows, oldest first.
+fn generations(home: &Home) -> Vec<String> {
+    let listed = restored(home, &["--list"]);
+    let ids = listed.lines().flat_map(|it| it.strip_prefix("Generation "));
+    ids.map(str::to_owned).collect()
+}
+
+fn wait_for_generations(home: &Home, count: usize) -> Vec<String> {
+    until("the generations are complete", || {
+        let is_complete = !restored(home, &["--list"]).contains("Complete as of:  -");
+        Some(generations(home)).filter(|ids| is_complete && ids.len() == count)
+    })
+}
+
+fn offsets_of_table(home: &Home, args: &[&str]) -> Option<i64> {
+    let (_, printed) = restore(home, &[&["--dry-run"], args].concat());
+    row(&printed, "table").map(|(_, offsets, _)| offsets)
+}
+
+#[test]
+fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    node.kill();
+    let (target, before) = (empty_node(bucket.path()), files(bucket.path()));
+
+    let formatted = with_backups(Home::new(), bucket.path());
+    let node = formatted.start();
+    formatted.wait_for_log("also has a backup of another cluster with this id");
+    let ids = wait_for_generations(&target, 2);
+    assert_eq!(offsets_of_table(&target, &[]), Some(30));
+    Wire::connect(&node.address).create_topic("app", 1, &[]);
+    until("the restore asks", || {
+        let (_, printed) = restore(&target, &["--dry-run"]);
+        printed.contains("several histories").then_some(())
+    });
+    assert_eq!(
+        offsets_of_table(&target, &["--generation", &ids[0]]),
+        Some(30)
+    );
+    refused(&target, &["--remove-generation", &ids[1]], "still writing");
+    node.kill();
+
+    restored(&target, &["--remove-generation", &ids[1]]);
+    let backup = |(path, _): &(_, _)| Path::to_string_lossy(path).contains("milena-backup");
+    let after = files(bucket.path());
+    let [before, after] = [&before, &after].map(|all| {
+        let all = all.iter().map(|(path, bytes)| (path.as_path(), bytes));
+        let is_temporary = |it: &(&Path, _)| it.0.to_string_lossy().ends_with(".tmp");
+        Vec::from_iter(all.filter(backup).filter(|it| !is_temporary(it)))
+    });
+    assert!(before == after, "the old generation has changed");
+}
+
+#[test]
+fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
+    let bucket = tempfile::tempdir().unwrap();
+    let home = with_backups(empty_node(bucket.path()), bucket.path());
+    let address = home.properties.get("listeners").unwrap().to_owned();
+    let port = address.rsplit(':').next().unwrap();
+    let home = home.with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
+    let unspecified = milena_node_dirs::format::InitialControllers::Unspecified;
+    home.format_with(&Uuid([7; 16]).to_string(), unspecified);
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
+    write(&mut wire, "table", 0..10);
+    wait_for_backup(bucket.path());
+    node.stop();
+    let [port] = free_ports();
+    let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}");
+    let other = with_backups(Home::unformatted(), bucket.path())
+        .with("listeners", &listeners)
+        .with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
+    copy(&home.data(), &other.data());
+
+    let original = home.start();
+    write(&mut Wire::connect(&original.address), "table", 10..20);
+    wait_for_backup(bucket.path());
+    // The copy's metadata has the original's address, so a recovery refuses.
+    let recover = ["recover-quorum", "-c", &properties_file(&other)];
+    let (succeeded, printed) = milena(&recover);
+    assert!(
+        !succeeded && printed.contains("is still running"),
+        "{printed}"
+    );
+    assert!(printed.contains("has a newer backup"), "{printed}");
+    let copied = other.start();
+    write(&mut Wire::connect(&copied.address), "table", 10..15);
+    let ids = wait_for_generations(&other, 2);
+    for (id, offsets) in ids.iter().zip([20, 15]) {
+        until("the history is backed up", || {
+            (offsets_of_table(&other, &["--generation", id]) == Some(offsets)).then_some(())
+        });
+    }
+    for node in [&original, &copied] {
+        until("the doctor reports it", || {
+            let (_, printed) = milena(&["doctor", "--bootstrap-server", &node.address]);
+            printed.contains("has a second writer").then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    let metadata = |path: &Path| path.parent().unwrap().ends_with("metadata");
+    let earlier = files(bucket.path());
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("later", 1, &[]);
+    commit(&mut wire, "readers", "later", 500);
+    wait_for_backup(bucket.path());
+    node.kill();
+
+    // The metadata is older than the offsets, a manifest is missing, and the first copy of the table is damaged.
+    let objects = files(bucket.path());
+    let newer = objects.keys().filter(|path| metadata(path));
+    newer.for_each(|path| fs::remove_file(path).unwrap());
+    for (path, bytes) in earlier.iter().filter(|(path, _)| metadata(path)) {
+        fs::write(path, bytes).unwrap();
+    }
+    let is_manifest = |path: &&_| Path::extension(path).is_some_and(|it| it == "rsm-manifest");
+    let paths = objects.keys().map(|path| path.as_path());
+    fs::remove_file(paths.filter(is_manifest).nth(2).unwrap()).unwrap();
+    let [port] = free_ports();
+    let home = with_registry(empty_node(bucket.path()), port);
+    refused(&home, &["--dry-run"], "tiered-0 has a gap");
+    refused(&home, &[], "--accept-loss");
+    let printed = restored(&home, &["--accept-loss"]);
+    assert!(printed.contains("group readers are dropped"), "{printed}");
+    let again = empty_node(bucket.path());
+    refused(&again, &["--accept-loss"], "was already restored");
+
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    let (_, records) = read(&mut wire, "tiered");
+    assert!(records.contains_key(&27) && !records.contains_key(&0));
+    run(&node, "kafka-topics", "--create --topic later");
+    until("the group is loaded", || {
+        (offset_of_group(&mut wire, "readers", "later", true) == (0, -1)).then_some(())
+    });
+    let [first, second] = ["a", "b"].map(|name| register(port, name, "", name)["id"].as_i64());
+    assert!(first > Some(100_000) && second == first.map(|id| id + 1));
+}
+
+#[test]
+fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (home, node) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    let alter = "--alter --entity-type brokers --entity-default";
+    let disable = "--add-config remote.storage.backup.interval.ms=-1";
+    run(&node, "kafka-configs", &format!("{alter} {disable}"));
+    let forget = "--delete-config remote.storage.backup.generation";
+    run(&node, "kafka-configs", &format!("{alter} {forget}"));
+    node.stop();
+
+    // The objects of both formats have the same contents.
+    let (root, cluster) = (
+        bucket.path().join("milena-backup"),
+        Uuid([7; 16]).to_string(),
+    );
+    let old = root.join("v1").join(&cluster);
+    let target = empty_node(bucket.path());
+    copy(
+        &root.join("v2").join(cluster).join(&generations(&target)[0]),
+        &old,
+    );
+    fs::remove_dir_all(root.join("v2")).unwrap();
+    fs::remove_dir_all(old.join("writers")).unwrap();
+    for path in files(&old.join("positions")).keys() {
+        fs::rename(path, old.join("positions/1")).unwrap();
+    }
+    assert_eq!(generations(&target), ["v1"]);
+    let printed = restored(&target, &["--read-only"]);
+    assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
+    assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
+
+    let node = home.start();
+    write(&mut Wire::connect(&node.address), "table", 30..35);
+    let enable = "--delete-config remote.storage.backup.interval.ms";
+    run(&node, "kafka-configs", &format!("{alter} {enable}"));
+    until("the new generation is chosen", || {
+        (offsets_of_table(&target, &[]) == Some(35)).then_some(())
+    });
+    assert_eq!(offsets_of_table(&target, &["--generation", "v1"]), Some(30));
+}
