@@ -63,12 +63,9 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     node.kill();
 
     restored(&target, &["--remove-generation", &ids[1]]);
-    let backup = |(path, _): &(_, _)| Path::to_string_lossy(path).contains("milena-backup");
-    let after = files(bucket.path());
-    let [before, after] = [&before, &after].map(|all| {
-        let all = all.iter().map(|(path, bytes)| (path.as_path(), bytes));
-        let is_temporary = |it: &(&Path, _)| it.0.to_string_lossy().ends_with(".tmp");
-        Vec::from_iter(all.filter(backup).filter(|it| !is_temporary(it)))
+    let [before, after] = [before, files(bucket.path())].map(|mut all| {
+        all.retain(|path, _| path.starts_with(bucket.path().join("milena-backup")));
+        all
     });
     assert!(before == after, "the old generation has changed");
 }
@@ -76,7 +73,7 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
 #[test]
 fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
     let bucket = tempfile::tempdir().unwrap();
-    let home = with_backups(empty_node(bucket.path()), bucket.path());
+    let home = empty_node(bucket.path());
     let address = home.properties.get("listeners").unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
     let home = home.with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
@@ -142,9 +139,9 @@ fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
     for (path, bytes) in earlier.iter().filter(|(path, _)| metadata(path)) {
         fs::write(path, bytes).unwrap();
     }
-    let is_manifest = |path: &&_| Path::extension(path).is_some_and(|it| it == "rsm-manifest");
-    let paths = objects.keys().map(|path| path.as_path());
-    fs::remove_file(paths.filter(is_manifest).nth(2).unwrap()).unwrap();
+    let mut manifests = Vec::from_iter(objects.keys());
+    manifests.retain(|path| path.to_string_lossy().ends_with(".rsm-manifest"));
+    fs::remove_file(manifests[2]).unwrap();
     let [port] = free_ports();
     let home = with_registry(empty_node(bucket.path()), port);
     refused(&home, &["--dry-run"], "tiered-0 has a gap");
