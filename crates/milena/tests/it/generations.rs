@@ -123,10 +123,11 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
 fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
     let bucket = tempfile::tempdir().unwrap();
     let (_home, node) = filled(bucket.path());
+    let mut wire = Wire::connect(&node.address);
+    commit(&mut wire, "readers", "plain", 5);
     wait_for_backup(bucket.path());
     let metadata = |path: &Path| path.parent().unwrap().ends_with("metadata");
     let earlier = files(bucket.path());
-    let mut wire = Wire::connect(&node.address);
     wire.create_topic("later", 1, &[]);
     commit(&mut wire, "readers", "later", 500);
     wait_for_backup(bucket.path());

@@ -1,5 +1,7 @@
 //! Finds the remote segments of a tiered partition's log.
 
+use std::collections::BTreeSet;
+
 use milena_base::{Epoch, Offset, Plant, TopicIdPartition, planted};
 use milena_log::checkpoint::parse_epochs;
 use milena_log::{LeaderEpochs, RemoteState};
@@ -33,8 +35,8 @@ impl Tiered<'_> {
         // The epochs of other generations are not used again either.
         let epochs = listing.segments.iter().map(last_epoch);
         let mut plan = PartitionPlan::empty(epochs.fold(self.epoch, Epoch::max));
-        let (mut segments, listed) = (listing.segments.clone(), listing.segments.len());
-        segments.retain(|segment| !ownership.is_foreign(segment, last_epoch(segment), self.epoch));
+        let listed = listing.segments.len();
+        let mut segments = self.without_foreign(listing.segments, ownership);
         findings.foreign_segments = listed - segments.len();
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
         segments.sort_by_key(|segment| (last_epoch(segment), segment.end_offset));
@@ -64,6 +66,28 @@ impl Tiered<'_> {
         });
         plan.segments = segments;
         Ok((self.id, plan, findings))
+    }
+
+    /// A segment that no backup records yet belongs to the history that it continues. `segments` is in ascending order.
+    fn without_foreign(
+        self,
+        mut segments: Vec<SegmentMetadata>,
+        ownership: &Ownership,
+    ) -> Vec<SegmentMetadata> {
+        let (mut own_end, mut foreign_ends) = (Offset::ZERO, BTreeSet::new());
+        segments.retain(|segment| {
+            let (start, end) = (segment.start_offset, segment.end_offset + 1);
+            let continues_foreign = foreign_ends.contains(&start) && start != own_end;
+            let is_foreign = ownership.is_foreign(segment, last_epoch(segment), self.epoch)
+                || (continues_foreign && !ownership.is_recorded(segment));
+            if is_foreign {
+                foreign_ends.insert(end);
+            } else {
+                own_end = own_end.max(end);
+            }
+            !is_foreign
+        });
+        segments
     }
 
     /// Describes the missing offsets before the restored log, if undeleted segments of its history precede them.
