@@ -315,6 +315,11 @@ fn a_failing_store_and_disabled_deletion_are_reported() {
         "remote.storage.read.only is true on broker 1:",
         "remote.storage.deletion.enable is false on broker 2:",
     ];
+    for id in 1..=3 {
+        let configs = broker(&mut snapshot, id).configs.as_mut().unwrap();
+        let url = config("remote.storage.url", "file:///bucket");
+        configs.0.extend(url.0);
+    }
     let report = checked(&snapshot);
     assert_findings(&report, &expected);
     assert_eq!(report.count(Level::Problem), 1);
