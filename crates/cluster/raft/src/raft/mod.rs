@@ -34,7 +34,7 @@ use crate::voters::{ReplicaKey, VoterSet};
 
 use backoff::TimeoutBackoff;
 use leading::ParkedFetch;
-pub use superseded::RECOVERY_EPOCH_STEP;
+pub use superseded::{RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP};
 
 /// The offsets and the epoch of appended records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

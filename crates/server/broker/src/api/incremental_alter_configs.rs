@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs (KIP-339). v1: flexible. Log levels are changed locally on this node.
 
 use milena_metadata::ConfigResource;
-use milena_protocol::incremental_alter_configs_request::AlterConfigsResource;
+use milena_node_dirs::recovery::{GENERATION, REMOTE_DELETION};
+use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::storage::MARKER_ID;
@@ -28,12 +29,24 @@ pub(super) fn handle(
     alter(broker, caller, request, last, out)
 }
 
+/// Whether these changes begin a generation of backups. They may also disable deletions, but not enable them.
+fn begins_generation(configs: &[AlterableConfig]) -> bool {
+    let disables_deletion = |config: &AlterableConfig| {
+        *config.name == *REMOTE_DELETION
+            && config.config_operation == 0
+            && config.value.as_deref() == Some("false")
+    };
+    matches!(configs, [first, rest @ ..] if *first.name == *GENERATION && rest.iter().all(disables_deletion))
+}
+
 impl Alteration for IncrementalAlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
 
     fn is_made_by_brokers(resource: &AlterConfigsResource) -> bool {
         let is_marker = matches!(&resource.configs[..], [only] if only.name == MARKER_ID);
-        is_marker && resource.resource_type == ConfigResource::BROKER
+        resource.resource_type == ConfigResource::BROKER
+            && resource.resource_name.is_empty()
+            && (is_marker || begins_generation(&resource.configs))
     }
 
     fn decide(

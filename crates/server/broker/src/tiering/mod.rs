@@ -7,6 +7,7 @@
 //! - `jobs` takes an upload or a deletion through its records and its work in the object store.
 
 mod adoption;
+pub(crate) mod backup;
 mod deleted;
 pub(crate) mod health;
 mod jobs;

@@ -10,6 +10,7 @@ mod groups;
 pub mod overridden;
 pub mod ports;
 pub mod properties;
+pub mod quorums;
 pub mod remote_storage;
 pub mod services;
 mod timestamps;
@@ -25,6 +26,7 @@ use super::probe::Partial;
 /// Runs all checks of a running cluster.
 pub fn of_cluster(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     health::check(&cluster.snapshot, command, report);
+    quorums::check(cluster, report);
     addresses::check(cluster, report);
     clocks::check(cluster, report);
     disks::check(cluster, report);
