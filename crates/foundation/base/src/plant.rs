@@ -95,7 +95,7 @@ pub enum Plant {
 
 impl Plant {
     /// The plants that run for every change (`.ci/run`) are listed first.
-    pub const ALL: [Plant; 42] = [
+    pub const ALL: [Plant; 43] = [
         Plant::Kip101,
         Plant::Kip279,
         Plant::Kafka7128,
