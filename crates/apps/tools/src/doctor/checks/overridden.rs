@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use milena_admin::health::{CommandLine, Report, abbreviated};
-use milena_config::{ConfigSource, broker_key};
+use milena_config::{ConfigSource, Scope, broker_key, keys};
 use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
 use crate::doctor::cluster::Cluster;
@@ -78,7 +78,7 @@ fn overriding<'a>(
     let is_dynamic = is_cluster_wide || config.config_source == ConfigSource::DynamicBroker.id();
     let value = value.filter(|_| !config.is_sensitive).map(str::trim);
     let both = value.zip(config.value.as_deref());
-    let is_same = both.is_some_and(|(value, dynamic)| is_same(&config.name, dynamic, key, value));
+    let is_same = both.is_some_and(|(value, dynamic)| is_same(dynamic, key, value));
     (is_dynamic && !is_same).then_some(Override {
         key,
         value,
@@ -87,11 +87,9 @@ fn overriding<'a>(
     })
 }
 
-/// A synonym can have another unit, as `log.retention.hours` has.
-fn is_same(dynamic_key: &str, dynamic: &str, key: &str, value: &str) -> bool {
-    let mut synonyms = broker_key(dynamic_key)
-        .into_iter()
-        .flat_map(|it| &it.synonyms);
+/// A synonym can have another unit, as `log.retention.hours` has. Only the table of topic keys has the factors.
+fn is_same(dynamic: &str, key: &str, value: &str) -> bool {
+    let mut synonyms = keys(Scope::Topic).iter().flat_map(|it| &it.synonyms);
     let factor = synonyms.find(|it| it.name == key).map_or(1, |it| it.factor);
     match (dynamic.trim().parse::<i64>(), value.parse::<i64>()) {
         (Ok(dynamic), Ok(-1)) => dynamic == -1,
