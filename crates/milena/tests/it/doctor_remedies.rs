@@ -52,6 +52,14 @@ fn moves_and_throttles_of_an_interrupted_balance_are_recognized() {
     let blocked = "problem 1 partition (t-0) has a move of milena balance or decommission to broker 2, which is offline";
     expect_among(server, blocked).apply(&homes[0]);
     let _second = homes[1].start();
+    // The broker was down when its move was cancelled, so it sets the partial copy aside.
+    expect_among(server, "advice No topic claims 1 directory named *-stray");
+    for entry in fs::read_dir(homes[1].data()).unwrap() {
+        let path = entry.unwrap().path();
+        if path.to_string_lossy().ends_with("-stray") {
+            fs::remove_dir_all(path).unwrap();
+        }
+    }
     expect(server, &[ONE_CONTROLLER, single])[1].apply(&homes[0]);
     expect(server, &[ONE_CONTROLLER]);
 

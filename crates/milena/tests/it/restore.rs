@@ -547,12 +547,17 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
     let is_stopped = AtomicBool::new(false);
     let acknowledged = thread::scope(|scope| {
         let load = scope.spawn(|| load(&client, &is_stopped));
-        until("uploads", || {
-            (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 20).then_some(())
+        // A timeout on another thread cannot keep this one from stopping the load.
+        let backed_up = scope.spawn(|| {
+            until("uploads", || {
+                (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 20).then_some(())
+            });
+            wait_for_backup(bucket.path());
         });
-        wait_for_backup(bucket.path());
+        let backed_up = backed_up.join();
         cluster.kill_all();
         is_stopped.store(true, Ordering::Relaxed);
+        backed_up.unwrap();
         load.join().unwrap()
     });
 
