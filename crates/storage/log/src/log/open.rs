@@ -454,13 +454,7 @@ impl LogLoader<'_> {
         }
     }
 
-    fn finish(
-        mut self,
-        partition: TopicPartition,
-        next: Offset,
-        topic_id: Option<Uuid>,
-    ) -> io::Result<Parts> {
-        let (start, local_start) = (self.start(), self.local_start());
+    fn truncate_epochs(&mut self, start: Offset, next: Offset) {
         let latest = self.epochs.latest();
         self.epochs_dirty |= latest.is_some_and(|latest| latest.start_offset > next);
         // An emptied log keeps its last epoch, although that begins at the log end offset. Without it, an election
@@ -472,6 +466,16 @@ impl LogLoader<'_> {
         if self.options.may_be_tiered {
             self.epochs_dirty |= self.epochs.truncate_from_start(start);
         }
+    }
+
+    fn finish(
+        mut self,
+        partition: TopicPartition,
+        next: Offset,
+        topic_id: Option<Uuid>,
+    ) -> io::Result<Parts> {
+        let (start, local_start) = (self.start(), self.local_start());
+        self.truncate_epochs(start, next);
         let bases = self.segments.iter().map(|segment| segment.base()).collect();
         if !self.hints.clean {
             // Remove the snapshots after the log end first, so that the newest valid one stays for the next recovery.
