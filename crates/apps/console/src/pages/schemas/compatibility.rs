@@ -23,8 +23,9 @@ const LEVEL_KEY: &str = "compatibilityLevel";
 
 /// Without a subject, the path of the global configuration.
 fn config_path(subject: Option<&str>) -> String {
-    let path = subject.map(subject_path).unwrap_or_default();
-    format!("/config{}", path.trim_start_matches("/subjects"))
+    subject.map_or("/config".into(), |subject| {
+        subject_path(subject).replacen("/subjects", "/config", 1)
+    })
 }
 
 /// The level in effect, which a subject may inherit.
@@ -66,4 +67,16 @@ pub async fn change(
     api.send("PUT", &config_path(subject), Some(request))
         .await?;
     visit.done(format!("The compatibility level was set to {level}."), path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_subject_has_the_path_of_the_global_configuration() {
+        assert_eq!(config_path(None), "/config");
+        assert_eq!(config_path(Some("subjects")), "/config/subjects");
+        assert_eq!(config_path(Some("subjects-key")), "/config/subjects%2Dkey");
+    }
 }
