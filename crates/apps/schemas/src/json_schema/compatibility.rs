@@ -134,7 +134,9 @@ impl Checker<'_> {
         let found = if self.fits_a_branch(reader, writer)? {
             Findings::default()
         } else {
-            self.kinds(reader, writer)?
+            let mut found = self.kinds(reader, writer)?;
+            self.closed_beside_reference(&mut found, reader, writer)?;
+            found
         };
         self.depth -= 1;
         self.budget.spend(4 * found.steps())?;

@@ -71,6 +71,7 @@ impl Checker<'_> {
                 );
             }
         }
+        self.required_beside_reference(&mut found, reader, writer)?;
         self.dependencies(&mut found, reader, writer)?;
         self.rest(
             &mut found,

@@ -361,6 +361,7 @@ impl<'a> Loader<'a> {
 
     fn object(&mut self, json: Keywords<'a>) -> Result<Object> {
         let mut object = Object {
+            is_beside_reference: json.text("$ref").is_some(),
             rest: self.rest(json, "additionalProperties", "unevaluatedProperties")?,
             required: json
                 .get("required")

@@ -12,6 +12,7 @@ mod load;
 mod meta_schemas;
 mod model;
 mod pattern;
+mod siblings;
 mod validate;
 
 pub use compatibility::compare;

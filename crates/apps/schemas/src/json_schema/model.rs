@@ -142,6 +142,8 @@ pub struct Number {
 
 #[derive(Debug, Default)]
 pub struct Object {
+    /// Whether these keywords are beside a `$ref`, whose target can declare the properties that they concern.
+    pub is_beside_reference: bool,
     pub properties: BTreeMap<String, Id>,
     pub patterns: Vec<(Pattern, Id)>,
     pub rest: Rest,

@@ -62,6 +62,27 @@ fn a_change_beside_a_ref_counts_from_draft_2019_09() {
 }
 
 #[test]
+fn keywords_beside_a_ref_apply_to_the_properties_of_its_target() {
+    let schema = |keyword: &str, properties: &str| {
+        let members = format!(r##""$ref":"#/x",{keyword},"x":{{"properties":{{{properties}}}}}"##);
+        parse(Json, &text("2020-12", &members))
+    };
+    let (one, both) = (r#""a":true"#, r#""a":true,"b":true"#);
+    let closed = r#""unevaluatedProperties":false"#;
+    let required = [r#""required":["a"]"#, r#""required":["a","b"]"#];
+    let changes = [
+        (required.map(|it| schema(it, both)), r#"{"a":1}"#),
+        ([both, one].map(|it| schema(closed, it)), r#"{"b":1}"#),
+    ];
+    for ([old, new], value) in changes {
+        assert!(old.encode(value, None).is_ok() && new.encode(value, None).is_err());
+        assert_ne!(reasons(&new, &old), "", "{value}");
+        assert_eq!(reasons(&old, &new), "", "{value}");
+        assert_eq!(reasons(&new, &new), "", "{value}");
+    }
+}
+
+#[test]
 fn a_change_of_a_dynamic_target_is_compared() {
     let list =
         r##""l":{"$id":"l","items":{"$dynamicRef":"#i"},"$defs":{"i":{"$dynamicAnchor":"i"}}}"##;
