@@ -15,7 +15,7 @@ use milena_protocol::{
     MetadataResponse, Request, Str,
 };
 use tokio::task::JoinSet;
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::configs::{BROKER, Configs, TOPIC};
 use crate::quorum::describe_request;
@@ -35,6 +35,22 @@ impl Snapshot {
     /// # Errors
     /// If no broker returns the list of brokers and topics. Every other failure is recorded in the snapshot.
     pub async fn take(client: &mut Client, timeout: Duration) -> Result<Snapshot, Error> {
+        Snapshot::fetch(client, timeout, true).await
+    }
+
+    /// Like [`Snapshot::take`], but the configs of all topics are unknown. With many topics, they take the most time.
+    pub async fn take_without_topic_configs(
+        client: &mut Client,
+        timeout: Duration,
+    ) -> Result<Snapshot, Error> {
+        Snapshot::fetch(client, timeout, false).await
+    }
+
+    async fn fetch(
+        client: &mut Client,
+        timeout: Duration,
+        has_topic_configs: bool,
+    ) -> Result<Snapshot, Error> {
         let (entry, cluster, metadata) = client
             .retry_within("describeCluster", timeout, async |client: &mut Client| {
                 enter(client, timeout).await
@@ -45,7 +61,7 @@ impl Snapshot {
         let names: Vec<Str> = metadata
             .topics
             .iter()
-            .filter_map(|topic| topic.name.clone())
+            .filter_map(|topic| topic.name.clone().filter(|_| has_topic_configs))
             .collect();
         let early = Instant::now() + timeout / 2;
         let (default_configs, topic_configs, brokers) = tokio::join!(
@@ -53,8 +69,9 @@ impl Snapshot {
             topic_configs(&entry, names, early),
             brokers(client, cluster.brokers, early),
         );
+        let open = reopened(client, &entry, deadline).await;
         let (reassignments, quorum) =
-            tokio::join!(ongoing(&entry, deadline), quorum(&entry, deadline));
+            tokio::join!(ongoing(&open, deadline), quorum(&open, deadline));
         let features = entry.api_versions().finalized_features.iter();
         Ok(Snapshot {
             cluster_id: cluster.cluster_id.to_string(),
@@ -91,6 +108,20 @@ async fn enter(
     Error::check(cluster.error_code, cluster.error_message.as_deref())?;
     let metadata = client.metadata_once(None, false).await?;
     Ok((entry, cluster, metadata))
+}
+
+/// A request that times out closes its connection. That must not be taken for a quorum that does not respond.
+async fn reopened(
+    client: &mut Client,
+    entry: &Arc<Connection>,
+    deadline: Instant,
+) -> Arc<Connection> {
+    if !entry.is_open()
+        && let Ok(Ok(other)) = timeout_at(deadline, client.connection(Target::Any)).await
+    {
+        return other;
+    }
+    entry.clone()
 }
 
 async fn call<R: Request>(

@@ -33,7 +33,7 @@ type Hosted<'a> = (&'a str, i32, &'a Partition);
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
-    let snapshot = Snapshot::take(&mut visit.client, TIMEOUT).await?;
+    let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
     let broker = name.parse().ok().and_then(|id| snapshot.brokers.get(&id));
     let broker =
         broker.ok_or_else(|| Trouble::not_there(format!("Broker {name} is not registered.")))?;

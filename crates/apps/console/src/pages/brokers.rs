@@ -22,7 +22,7 @@ pub const PAGE: Page = Page {
 pub const TIMEOUT: Duration = Duration::from_secs(4);
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
-    let snapshot = Snapshot::take(&mut visit.client, TIMEOUT).await?;
+    let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
     let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
     let load = Load::fetch(&mut visit.client, &live, None).await;
     let body = html! { div id="now" data-fresh=(STEP_SECONDS) { (brokers(&snapshot, &load)) } };

@@ -1,12 +1,47 @@
 //! The charts of the dashboard and of a topic, and who may see them.
 
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
+use milena_admin::Snapshot;
 use milena_base::{ErrorCode, Prng};
 use milena_client::{Client, ClientConfig, Target};
-use milena_protocol::DescribeClusterRequest;
+use milena_protocol::{ApiKey, DescribeClusterRequest};
 
+use crate::node::Node;
 use crate::{admin_and_alice, with_users};
+
+/// Forwards one connection, and closes it at its first DescribeConfigs request.
+fn forward_until_configs(listener: &TcpListener, target: &str) -> io::Result<()> {
+    let (mut client, mut broker) = (listener.accept()?.0, TcpStream::connect(target)?);
+    let (mut from, mut to) = (broker.try_clone()?, client.try_clone()?);
+    std::thread::spawn(move || io::copy(&mut from, &mut to));
+    loop {
+        let mut length = [0; 4];
+        client.read_exact(&mut length)?;
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        client.read_exact(&mut frame)?;
+        if frame.starts_with(&ApiKey::DescribeConfigs.code().to_be_bytes()) {
+            return client.shutdown(Shutdown::Both);
+        }
+        broker.write_all(&[&length[..], &frame].concat())?;
+    }
+}
+
+#[test]
+fn a_failed_request_for_configs_is_not_taken_for_a_lost_quorum() {
+    let node = Node::start(&[]);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (proxy, target) = (listener.local_addr().unwrap(), node.address());
+    std::thread::spawn(move || forward_until_configs(&listener, &target));
+    let properties = [("bootstrap.servers".to_owned(), proxy.to_string())];
+    let mut client = Client::new(ClientConfig::new(&properties.into()).unwrap(), Prng::new(1));
+    let take = Snapshot::take(&mut client, Duration::from_secs(60));
+    let snapshot = milena_client::run(take).unwrap();
+    assert!(snapshot.default_configs.is_err());
+    assert_eq!(snapshot.quorum.unwrap().leader, 1);
+}
 
 #[test]
 fn the_load_is_charted_for_users_that_may_describe_it() {
