@@ -20,6 +20,14 @@ use crate::{Controller, Refusal, RequestContext};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+const MARKER_ID: &str = "remote.storage.marker.id";
+/// Brokers, restores and recoveries set these to protect remote storage, so a client may not know that they exist.
+const STORE_GUARDS: [&str; 4] = [
+    MARKER_ID,
+    "remote.storage.backup.generation",
+    "remote.storage.deletion.enable",
+    "remote.storage.read.only",
+];
 
 /// A resource of a request: its type and its name.
 type Named = (i8, Str);
@@ -80,7 +88,7 @@ impl Controller {
         Decision::records(records).with_answer(answer).atomic()
     }
 
-    /// Legacy AlterConfigs: keys that are missing from the request are deleted.
+    /// Legacy AlterConfigs: keys that are missing from the request are deleted, except [`STORE_GUARDS`].
     pub(crate) fn alter_configs(
         &self,
         request: &AlterConfigsRequest,
@@ -98,7 +106,13 @@ impl Controller {
         });
         let (responses, mut records) = self.alter_each(
             asked.collect(),
-            |kind, current, values| Ok(alter::replace(kind, current, &values)),
+            |kind, current, values| {
+                let mut changes = alter::replace(kind, current, &values);
+                changes.retain(|(key, value)| {
+                    value.is_some() || !STORE_GUARDS.contains(&key.as_str())
+                });
+                Ok(changes)
+            },
             ctx,
         );
         if request.validate_only {
@@ -335,14 +349,13 @@ fn check_marker(
     current: &alter::ConfigValues,
     ops: &[(String, AlterOp, Option<String>)],
 ) -> Result<(), Refusal> {
-    const KEY: &str = "remote.storage.marker.id";
     let mut set = ops
         .iter()
-        .filter(|(name, op, _)| name == KEY && *op != AlterOp::Delete);
-    match current.get(KEY) {
+        .filter(|(name, op, _)| name == MARKER_ID && *op != AlterOp::Delete);
+    match current.get(MARKER_ID) {
         Some(id) if set.any(|(_, _, value)| value.as_ref() != Some(id)) => Err(Refusal::new(
             ErrorCode::InvalidConfig,
-            format!("{KEY} is already set. Use milena adopt-store to change the store."),
+            format!("{MARKER_ID} is already set. Use milena adopt-store to change the store."),
         )),
         _ => Ok(()),
     }

@@ -4,11 +4,13 @@ use std::fs;
 use std::path::Path;
 
 use milena_base::Uuid;
+use milena_protocol::AlterConfigsRequest;
+use milena_protocol::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_testkit::free_ports;
 
 use crate::cluster::until;
 use crate::lost_metadata::copy;
-use crate::node::Home;
+use crate::node::{Home, Node};
 use crate::recover_quorum::{milena, properties_file};
 use crate::restore::{
     commit, empty_node, files, filled, read, refused, restore, restored, row, run, wait_for_backup,
@@ -35,6 +37,17 @@ fn wait_for_generations(home: &Home, count: usize) -> Vec<String> {
 fn offsets_of_table(home: &Home, args: &[&str]) -> Option<i64> {
     let (_, printed) = restore(home, &[&["--dry-run"], args].concat());
     row(&printed, "table").map(|(_, offsets, _)| offsets)
+}
+
+/// A node whose compacted topic has 10 records that are backed up.
+fn with_table(bucket: &Path) -> (Home, Node) {
+    let home = with_backups(Home::new(), bucket);
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
+    write(&mut wire, "table", 0..10);
+    wait_for_backup(bucket);
+    (home, node)
 }
 
 #[test]
@@ -205,4 +218,41 @@ fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
         (offsets_of_table(&target, &[]) == Some(35)).then_some(())
     });
     assert_eq!(offsets_of_table(&target, &["--generation", "v1"]), Some(30));
+}
+
+#[test]
+fn a_copy_stays_read_only_if_a_client_replaces_the_cluster_wide_configs() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = with_table(bucket.path());
+    node.kill();
+    let home = empty_node(bucket.path());
+    restored(&home, &["--read-only"]);
+    let copy = home.start();
+    let config = |(name, value): (&'static str, &'static str)| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    };
+    let configs = [("log.retention.ms", "77777"), ("min.insync.replicas", "1")];
+    let request = AlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: 4,
+            configs: configs.map(config).into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let response = Wire::connect(&copy.address).call(&request, 2);
+    assert_eq!(response.responses[0].error_code, 0);
+    let describe = "--describe --entity-type brokers --entity-default";
+    let printed = until("the change is applied", || {
+        Some(run(&copy, "kafka-configs", describe)).filter(|it| it.contains("=77777"))
+    });
+    for key in [
+        "read.only=true",
+        "deletion.enable=false",
+        "marker.id=",
+        "backup.generation=",
+    ] {
+        assert!(printed.contains(key), "{printed}");
+    }
 }
