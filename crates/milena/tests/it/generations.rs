@@ -256,3 +256,26 @@ fn a_copy_stays_read_only_if_a_client_replaces_the_cluster_wide_configs() {
         assert!(printed.contains(key), "{printed}");
     }
 }
+
+#[test]
+fn an_unchanged_log_is_backed_up_to_a_store_that_is_adopted() {
+    let root = tempfile::tempdir().unwrap();
+    let bucket = root.path().join("bucket");
+    fs::create_dir(&bucket).unwrap();
+    let (home, node) = with_table(&bucket);
+    fs::rename(&bucket, root.path().join("lost")).unwrap();
+    fs::create_dir_all(&bucket).unwrap();
+    let file = properties_file(&home);
+    let (succeeded, printed) = milena(&[
+        "adopt-store",
+        "-c",
+        &file,
+        "--bootstrap-server",
+        &node.address,
+    ]);
+    assert!(succeeded, "{printed}");
+    let target = empty_node(&bucket);
+    until("the table is backed up again", || {
+        (offsets_of_table(&target, &[]) == Some(10)).then_some(())
+    });
+}

@@ -7,6 +7,7 @@ use milena_base::{Instant, Now, Timestamp};
 use milena_metadata::Image;
 use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::catalog;
+use milena_tiered::storage::Identity;
 use tracing::{error, info, warn};
 
 use super::claims::Claims;
@@ -33,10 +34,11 @@ struct Proposal {
     was_sent: bool,
 }
 
-/// The state that ends with a generation.
+/// The state that ends with a generation, or when the cluster adopts another store.
 #[derive(Default)]
 struct Term {
     generation: Option<Generation>,
+    store: Identity,
     proposal: Option<Proposal>,
     progress: Progress,
     leadership: Leadership,
@@ -109,9 +111,11 @@ impl<H: Host> Schedule<H> {
             return self.writer.host.publish(None);
         };
         let generation = Generation::of(&image);
-        if generation != self.term.generation {
+        let store = self.writer.storage.gate().identity();
+        if generation != self.term.generation || store != self.term.store {
             self.term = Term {
                 generation,
+                store,
                 ..Term::default()
             };
         }
