@@ -279,3 +279,24 @@ fn an_unchanged_log_is_backed_up_to_a_store_that_is_adopted() {
         (offsets_of_table(&target, &[]) == Some(10)).then_some(())
     });
 }
+
+#[test]
+fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
+    let bucket = tempfile::tempdir().unwrap();
+    let home = with_backups(Home::new(), bucket.path());
+    let node = home.start();
+    let positions = || {
+        let mut all = files(bucket.path()).into_iter();
+        all.rfind(|(path, _)| path.parent().unwrap().ends_with("positions"))
+    };
+    let (path, without_partitions) = until("a backup", positions);
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("plain", 1, &[]);
+    write(&mut wire, "plain", 0..10);
+    wait_for_backup(bucket.path());
+    node.kill();
+    let partial = path.with_file_name("1-00000009000000000000-partial");
+    fs::write(partial, without_partitions).unwrap();
+    let printed = restored(&empty_node(bucket.path()), &["--dry-run"]);
+    assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 10)));
+}

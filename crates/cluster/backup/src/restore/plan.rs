@@ -116,20 +116,22 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Reads the newest intact positions of each broker.
+    /// Reads the newest intact positions of each broker. A partial backup can lack partitions, for example during a
+    /// shutdown, so the newest complete one is read too.
     async fn positions(&mut self, storage: &RemoteStorage) -> Result<Positions, Error> {
         let layout = &self.backup.layout;
         let mut files = BTreeMap::new();
         for object in list(storage, &layout.positions_dir()).await?.iter().rev() {
             let part = layout.parse_positions(&object.key);
-            let Some(part) = part.filter(|part| !files.contains_key(&part.broker)) else {
+            let kind = part.map(|part| (part.broker, part.is_complete));
+            let Some(kind) = kind.filter(|kind| !files.contains_key(kind)) else {
                 continue;
             };
             match blobs::read_positions(storage, &object.key).await {
                 Err(error) if error.is_damage() => self.findings.warnings.push(format!(
                     "Deleted records may return, and lost offsets are not counted: {error}."
                 )),
-                read => drop(files.insert(part.broker, read?)),
+                read => drop(files.insert(kind, read?)),
             }
         }
         let mut files = Vec::from_iter(files.into_values());
