@@ -62,3 +62,5 @@ impl Error {
 
 const GROUP_OFFSETS_TOPIC: &str = "__consumer_offsets";
 const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// This is not backed up. A restore aborts open transactions, so their coordinators must not complete them.
+const TRANSACTIONS_TOPIC: &str = "__transaction_state";

@@ -300,3 +300,21 @@ fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
     let printed = restored(&empty_node(bucket.path()), &["--dry-run"]);
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 10)));
 }
+
+#[test]
+fn a_missing_last_object_of_a_log_is_a_loss() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = with_table(bucket.path());
+    let table = Wire::connect(&node.address).topic_id("table").to_string();
+    node.kill();
+    let mut pieces = Vec::from_iter(files(bucket.path()).into_keys());
+    pieces.retain(|path| path.to_string_lossy().contains(&table));
+    pieces.iter().for_each(|it| fs::remove_file(it).unwrap());
+    let home = empty_node(bucket.path());
+    refused(
+        &home,
+        &["--dry-run"],
+        "table-0 lacks the object with the offsets 0 to 9",
+    );
+    restored(&home, &["--dry-run", "--accept-loss"]);
+}

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use futures_util::future::try_join_all;
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
 use milena_log::RemoteState;
-use milena_metadata::Image;
+use milena_metadata::{ConfigResource, Image};
 use milena_tiered::{RemoteStorage, SegmentMetadata, catalog};
 
 use super::offsets::{DroppedOffsets, StoredOffsets};
@@ -14,14 +14,17 @@ use super::ownership::Ownership;
 use super::segments::Tiered;
 use super::{Backup, liveness, refuse};
 use crate::blobs::{self, Input, Position};
-use crate::layout::{Layout, Piece, chain_with_gaps, list};
-use crate::{Error, GROUP_OFFSETS_TOPIC};
+use crate::layout::{Layout, Piece, VERSION_1, chain_with_gaps, list};
+use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 /// The number of tiered partitions that are read at a time. Each takes several requests, one after the other.
 const CONCURRENT_PARTITIONS: usize = 16;
 
 /// The latest position of each partition, with its time.
 type Positions = BTreeMap<TopicIdPartition, (Timestamp, Position)>;
+
+/// For each partition, the high watermark at the last complete backup of its leader.
+type CompleteEnds = BTreeMap<TopicIdPartition, Offset>;
 
 /// What a restore brings back.
 #[derive(Debug)]
@@ -118,7 +121,10 @@ impl Plan {
 
     /// Reads the newest intact positions of each broker. A partial backup can lack partitions, for example during a
     /// shutdown, so the newest complete one is read too.
-    async fn positions(&mut self, storage: &RemoteStorage) -> Result<Positions, Error> {
+    async fn positions(
+        &mut self,
+        storage: &RemoteStorage,
+    ) -> Result<(Positions, CompleteEnds), Error> {
         let layout = &self.backup.layout;
         let mut files = BTreeMap::new();
         for object in list(storage, &layout.positions_dir()).await?.iter().rev() {
@@ -134,19 +140,24 @@ impl Plan {
                 read => drop(files.insert(kind, read?)),
             }
         }
-        let mut files = Vec::from_iter(files.into_values());
-        files.sort_by_key(|(time, _)| *time);
-        let mut latest = Positions::new();
-        for (time, positions) in files {
+        let mut files = Vec::from_iter(files);
+        files.sort_by_key(|(_, (time, _))| *time);
+        let (mut latest, mut ends) = (Positions::new(), CompleteEnds::new());
+        for ((_, is_complete), (time, positions)) in files {
+            // Format version 1 does not show whether a part is complete.
+            if is_complete && self.backup.generation.id != VERSION_1 {
+                ends.extend(positions.iter().map(|(id, it)| (*id, it.high_watermark)));
+            }
             latest.extend(positions.into_iter().map(|(id, it)| (id, (time, it))));
         }
-        Ok(latest)
+        Ok((latest, ends))
     }
 
     async fn add_partitions(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
-        let positions = self.positions(storage).await?;
+        let (positions, ends) = self.positions(storage).await?;
         let (image, layout) = (self.image.clone(), self.backup.layout.clone());
         let mut pieces = layout.pieces(storage, &layout.logs_dir()).await?;
+        self.find_missing_ends(&pieces, &positions, &ends);
         let mut tiered = self.tiered_partitions(storage, &positions).await?;
         for topic in image.topics.iter() {
             for (index, partition) in &topic.partitions {
@@ -180,6 +191,30 @@ impl Plan {
             ));
         }
         Ok(())
+    }
+
+    /// No later piece shows that the last one of a log is missing, but the offsets of a complete backup do.
+    fn find_missing_ends(
+        &mut self,
+        pieces: &BTreeMap<TopicIdPartition, Vec<Piece>>,
+        positions: &Positions,
+        ends: &CompleteEnds,
+    ) {
+        for (id, end) in ends {
+            let topic = self.image.topics.get(id.topic_id);
+            let Some(topic) = topic.filter(|it| has_log_backup(&self.image, &it.name)) else {
+                continue;
+            };
+            let chain = chain_with_gaps(pieces.get(id).map_or(&[], Vec::as_slice));
+            let found = chain.last().map_or(Offset::ZERO, |last| last.to);
+            let from = found.max(positions[id].1.log_start);
+            if from < *end {
+                let (name, index, last) = (&topic.name, id.partition, *end - 1);
+                self.findings.losses.push(format!(
+                    "The backup of {name}-{index} lacks the object with the offsets {from} to {last}."
+                ));
+            }
+        }
     }
 
     async fn tiered_partitions(
@@ -242,6 +277,16 @@ impl Plan {
         }
         Ok(dropped)
     }
+}
+
+/// Whether a backup certainly includes the records of a topic. The defaults in the brokers' files are not known here.
+fn has_log_backup(image: &Image, topic: &str) -> bool {
+    let policy = image
+        .configs
+        .value(&ConfigResource::topic(topic), "cleanup.policy");
+    let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
+    topic == SHARE_STATE_TOPIC
+        || (is_compacted && ![TRANSACTIONS_TOPIC, catalog::TOPIC].contains(&topic))
 }
 
 async fn verify(storage: &RemoteStorage, key: &str) -> Result<(), Error> {

@@ -9,13 +9,11 @@ use super::{Host, Progress, SoleWriter, led_partitions};
 use crate::blobs::{self, Position, Positions, Stored};
 use crate::layout::{Layout, Part, list};
 use crate::proof::Superseded;
-use crate::{Error, SHARE_STATE_TOPIC};
+use crate::{Error, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 const METADATA_BACKUPS_KEPT: usize = 10;
 /// Bounds the work of one backup after a long time without deletions.
 const DELETIONS_MAX: usize = 100;
-/// A restore aborts open transactions, so their coordinators must not complete them afterwards.
-const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 pub(super) struct Round<'a, H> {
     pub host: &'a H,
