@@ -4,14 +4,15 @@ use std::fs;
 use std::path::Path;
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
 use milena_protocol::AlterConfigsRequest;
 use milena_protocol::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_testkit::free_ports;
 
-use crate::cluster::until;
+use crate::cluster::{home, until};
 use crate::lost_metadata::copy;
 use crate::node::{Home, Node};
-use crate::recover_quorum::{milena, properties_file};
+use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::restore::{
     commit, empty_node, files, filled, read, refused, restore, restored, row, run, wait_for_backup,
     with_backups, write,
@@ -90,7 +91,7 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
     let address = home.properties.get("listeners").unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
     let home = home.with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
-    let unspecified = milena_node_dirs::format::InitialControllers::Unspecified;
+    let unspecified = InitialControllers::Unspecified;
     home.format_with(&Uuid([7; 16]).to_string(), unspecified);
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -317,4 +318,24 @@ fn a_missing_last_object_of_a_log_is_a_loss() {
         "table-0 lacks the object with the offsets 0 to 9",
     );
     restored(&home, &["--dry-run", "--accept-loss"]);
+}
+
+#[test]
+fn a_restore_that_missed_the_broker_does_not_replace_the_backup() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = with_table(bucket.path());
+    node.kill();
+    let ports = free_ports::<1>();
+    let homes = [(1, "controller"), (2, "broker")].map(|(id, roles)| {
+        with_backups(home(id, roles, &ports), bucket.path()).with(
+            "controller.quorum.bootstrap.servers",
+            &format!("127.0.0.1:{}", ports[0]),
+        )
+    });
+    restored(&homes[0], &["--brokers", "2"]);
+    homes[1].format_with(&Uuid([7; 16]).to_string(), InitialControllers::None);
+    let _nodes = start_all(&homes);
+    let target = empty_node(bucket.path());
+    wait_for_generations(&target, 2);
+    refused(&target, &["--dry-run"], "several histories");
 }

@@ -8,7 +8,7 @@ use milena_node_dirs::recovery::{Generation, Origin};
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
 
-use super::refuse;
+use super::{refuse, takeover};
 use crate::Error;
 use crate::blobs::{self, Heartbeat};
 use crate::layout::{Layout, ROOT, VERSION_1, list};
@@ -30,6 +30,8 @@ pub struct Backup {
     pub warnings: Vec<String>,
     pub(super) layout: Layout,
     pub(super) heartbeats: Vec<Option<Heartbeat>>,
+    /// Whether a restore has written its logs to a broker. One that ran only on a controller has not.
+    has_restored_logs: bool,
 }
 
 impl Backup {
@@ -40,12 +42,16 @@ impl Backup {
     ) -> Result<Vec<Backup>, Error> {
         let root = format!("{}{ROOT}", storage.key_prefix());
         let mut found: BTreeMap<(String, String), Vec<ObjectInfo>> = BTreeMap::new();
-        let mut announced = BTreeMap::new();
+        let (mut announced, mut restored) = (BTreeMap::new(), BTreeSet::new());
         for object in list(storage, &root).await? {
             let name = object.key.strip_prefix(&root).unwrap_or_default();
             let (cluster, id) = match name.splitn(4, '/').collect::<Vec<_>>()[..] {
                 ["v1", cluster, _, _] => (cluster.to_owned(), VERSION_1.to_owned()),
-                ["v2", _, "restores", _] => continue,
+                ["v2", cluster, "restores", marker] => {
+                    let id = takeover::with_restored_logs(marker);
+                    restored.extend(id.map(|id| (cluster.to_owned(), id.to_owned())));
+                    continue;
+                }
                 ["v2", cluster, "generations", name] => {
                     let Some(generation) = Generation::parse(name) else {
                         continue;
@@ -63,11 +69,15 @@ impl Backup {
         }
         let mut backups = Vec::new();
         for (key, objects) in found {
+            let has_restored_logs = restored.contains(&key);
             let generation = announced.remove(&key).unwrap_or_else(|| Generation {
                 id: key.1,
                 ..Generation::new(0, Origin::Founded, None, Timestamp(0))
             });
-            backups.push(Backup::read(storage, key.0, generation, &objects).await?);
+            backups.push(Backup {
+                has_restored_logs,
+                ..Backup::read(storage, key.0, generation, &objects).await?
+            });
         }
         backups.sort_by_key(|it| (it.cluster_id.clone(), it.generation.started));
         Ok(backups)
@@ -117,6 +127,7 @@ impl Backup {
             warnings,
             layout,
             heartbeats,
+            has_restored_logs: false,
         })
     }
 
@@ -140,7 +151,9 @@ impl Backup {
     /// Whether this generation continues from the last backup of another. A recovered quorum, for example, may not.
     fn replaces(&self, parent: &Backup) -> bool {
         let has_continued = match self.generation.origin {
-            Origin::Restored => parent.last_backup <= Some(self.generation.started),
+            Origin::Restored => {
+                parent.has_restored_logs && parent.last_backup <= Some(self.generation.started)
+            }
             // During a rolling upgrade, both formats are written.
             Origin::Upgraded => parent.last_backup <= self.complete_at,
             _ => false,

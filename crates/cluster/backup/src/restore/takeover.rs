@@ -38,6 +38,14 @@ struct Marker {
     time: Timestamp,
 }
 
+/// The generation that a marker names, if it shows that a broker has received the logs of that generation.
+pub(super) fn with_restored_logs(marker: &str) -> Option<&str> {
+    match marker.split('.').collect::<Vec<_>>()[..] {
+        [generation, roles, _, DONE, _] if roles.contains('b') => Some(generation),
+        _ => None,
+    }
+}
+
 impl<'a> Takeover<'a> {
     /// With `is_repeated`, attempts that are already done are ignored.
     pub fn new(
