@@ -108,6 +108,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         backups.retain(|backup| cluster_id.is_none_or(|id| id == backup.cluster_id));
         list(&backups);
     } else if let Some(id) = options.value("remove-generation")? {
+        if config.boolean(READ_ONLY) {
+            return Err(format!("{path} sets {READ_ONLY}, so the store is not changed.").into());
+        }
         remove_generation(&remote, &backups, cluster_id, id)?;
     } else {
         let backup = choose(&backups, cluster_id, options.value("generation")?);

@@ -76,6 +76,12 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     refused(&target, &["--remove-generation", &ids[1]], "still writing");
     node.kill();
 
+    let copy = empty_node(bucket.path()).with("remote.storage.read.only", "true");
+    refused(
+        &copy,
+        &["--remove-generation", &ids[0]],
+        "the store is not changed",
+    );
     restored(&target, &["--remove-generation", &ids[1]]);
     let [before, after] = [before, files(bucket.path())].map(|mut all| {
         all.retain(|path, _| path.starts_with(bucket.path().join("milena-backup")));
