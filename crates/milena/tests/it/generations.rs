@@ -4,12 +4,15 @@ use std::fs;
 use std::path::Path;
 
 use milena_base::Uuid;
+use milena_node_dirs::format::InitialControllers;
+use milena_protocol::AlterConfigsRequest;
+use milena_protocol::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_testkit::free_ports;
 
-use crate::cluster::until;
+use crate::cluster::{home, until};
 use crate::lost_metadata::copy;
-use crate::node::Home;
-use crate::recover_quorum::{milena, properties_file};
+use crate::node::{Home, Node};
+use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::restore::{
     commit, empty_node, files, filled, read, refused, restore, restored, row, run, wait_for_backup,
     with_backups, write,
@@ -37,6 +40,17 @@ fn offsets_of_table(home: &Home, args: &[&str]) -> Option<i64> {
     row(&printed, "table").map(|(_, offsets, _)| offsets)
 }
 
+/// A node whose compacted topic has 10 records that are backed up.
+fn with_table(bucket: &Path) -> (Home, Node) {
+    let home = with_backups(Home::new(), bucket);
+    let node = home.start();
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
+    write(&mut wire, "table", 0..10);
+    wait_for_backup(bucket);
+    (home, node)
+}
+
 #[test]
 fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     let bucket = tempfile::tempdir().unwrap();
@@ -62,6 +76,12 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     refused(&target, &["--remove-generation", &ids[1]], "still writing");
     node.kill();
 
+    let copy = empty_node(bucket.path()).with("remote.storage.read.only", "true");
+    refused(
+        &copy,
+        &["--remove-generation", &ids[0]],
+        "the store is not changed",
+    );
     restored(&target, &["--remove-generation", &ids[1]]);
     let [before, after] = [before, files(bucket.path())].map(|mut all| {
         all.retain(|path, _| path.starts_with(bucket.path().join("milena-backup")));
@@ -77,7 +97,7 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
     let address = home.properties.get("listeners").unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
     let home = home.with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
-    let unspecified = milena_node_dirs::format::InitialControllers::Unspecified;
+    let unspecified = InitialControllers::Unspecified;
     home.format_with(&Uuid([7; 16]).to_string(), unspecified);
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -205,4 +225,123 @@ fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
         (offsets_of_table(&target, &[]) == Some(35)).then_some(())
     });
     assert_eq!(offsets_of_table(&target, &["--generation", "v1"]), Some(30));
+}
+
+#[test]
+fn a_copy_stays_read_only_if_a_client_replaces_the_cluster_wide_configs() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = with_table(bucket.path());
+    node.kill();
+    let home = empty_node(bucket.path());
+    restored(&home, &["--read-only"]);
+    let copy = home.start();
+    let config = |(name, value): (&'static str, &'static str)| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    };
+    let configs = [("log.retention.ms", "77777"), ("min.insync.replicas", "1")];
+    let request = AlterConfigsRequest {
+        resources: vec![AlterConfigsResource {
+            resource_type: 4,
+            configs: configs.map(config).into(),
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let response = Wire::connect(&copy.address).call(&request, 2);
+    assert_eq!(response.responses[0].error_code, 0);
+    let describe = "--describe --entity-type brokers --entity-default";
+    let printed = until("the change is applied", || {
+        Some(run(&copy, "kafka-configs", describe)).filter(|it| it.contains("=77777"))
+    });
+    for key in [
+        "read.only=true",
+        "deletion.enable=false",
+        "marker.id=",
+        "backup.generation=",
+    ] {
+        assert!(printed.contains(key), "{printed}");
+    }
+}
+
+#[test]
+fn an_unchanged_log_is_backed_up_to_a_store_that_is_adopted() {
+    let root = tempfile::tempdir().unwrap();
+    let bucket = root.path().join("bucket");
+    fs::create_dir(&bucket).unwrap();
+    let (home, node) = with_table(&bucket);
+    fs::rename(&bucket, root.path().join("lost")).unwrap();
+    fs::create_dir_all(&bucket).unwrap();
+    let file = properties_file(&home);
+    let (succeeded, printed) = milena(&[
+        "adopt-store",
+        "-c",
+        &file,
+        "--bootstrap-server",
+        &node.address,
+    ]);
+    assert!(succeeded, "{printed}");
+    let target = empty_node(&bucket);
+    until("the table is backed up again", || {
+        (offsets_of_table(&target, &[]) == Some(10)).then_some(())
+    });
+}
+
+#[test]
+fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
+    let bucket = tempfile::tempdir().unwrap();
+    let home = with_backups(Home::new(), bucket.path());
+    let node = home.start();
+    let positions = || {
+        let mut all = files(bucket.path()).into_iter();
+        all.rfind(|(path, _)| path.parent().unwrap().ends_with("positions"))
+    };
+    let (path, without_partitions) = until("a backup", positions);
+    let mut wire = Wire::connect(&node.address);
+    wire.create_topic("plain", 1, &[]);
+    write(&mut wire, "plain", 0..10);
+    wait_for_backup(bucket.path());
+    node.kill();
+    let partial = path.with_file_name("1-00000009000000000000-partial");
+    fs::write(partial, without_partitions).unwrap();
+    let printed = restored(&empty_node(bucket.path()), &["--dry-run"]);
+    assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 10)));
+}
+
+#[test]
+fn a_missing_last_object_of_a_log_is_a_loss() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = with_table(bucket.path());
+    let table = Wire::connect(&node.address).topic_id("table").to_string();
+    node.kill();
+    let mut pieces = Vec::from_iter(files(bucket.path()).into_keys());
+    pieces.retain(|path| path.to_string_lossy().contains(&table));
+    pieces.iter().for_each(|it| fs::remove_file(it).unwrap());
+    let home = empty_node(bucket.path());
+    refused(
+        &home,
+        &["--dry-run"],
+        "table-0 lacks the object with the offsets 0 to 9",
+    );
+    restored(&home, &["--dry-run", "--accept-loss"]);
+}
+
+#[test]
+fn a_restore_that_missed_the_broker_does_not_replace_the_backup() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = with_table(bucket.path());
+    node.kill();
+    let ports = free_ports::<1>();
+    let homes = [(1, "controller"), (2, "broker")].map(|(id, roles)| {
+        with_backups(home(id, roles, &ports), bucket.path()).with(
+            "controller.quorum.bootstrap.servers",
+            &format!("127.0.0.1:{}", ports[0]),
+        )
+    });
+    restored(&homes[0], &["--brokers", "2"]);
+    homes[1].format_with(&Uuid([7; 16]).to_string(), InitialControllers::None);
+    let _nodes = start_all(&homes);
+    let target = empty_node(bucket.path());
+    wait_for_generations(&target, 2);
+    refused(&target, &["--dry-run"], "several histories");
 }
