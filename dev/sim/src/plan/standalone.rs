@@ -7,7 +7,7 @@ use milena_base::Prng;
 use super::{
     Cut, Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, Roles, SECOND, Shape, Sign, Time, Whom,
 };
-use crate::node::{GROUPS, MAILBOXES, TRANSACTIONS};
+use crate::node::{GROUPS, MAILBOXES, SHARE_STATE, TRANSACTIONS};
 
 /// Each scene has one seed in this many.
 const PERIOD: u64 = 40;
@@ -159,7 +159,7 @@ fn use_all_coordinators(shape: &mut Shape) {
 fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     use_all_coordinators(shape);
     // The transactional producers finish first.
-    let mailboxes = [TRANSACTIONS, GROUPS];
+    let mailboxes = [TRANSACTIONS, GROUPS, SHARE_STATE];
     let mut faults = Vec::new();
     for (round, mailbox) in (0..).zip(mailboxes) {
         let at = SECOND + round * 8 * SECOND + prng.below(SECOND);

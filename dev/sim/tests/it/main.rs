@@ -89,8 +89,8 @@ fn a_stalled_coordinator_commits_nothing_after_it_was_deposed() {
     let outcome = run_seed(14);
     assert_eq!(outcome.failure, None);
     assert_eq!(
-        outcome.figures.faults, 4,
-        "two coordinators are isolated and stalled"
+        outcome.figures.faults, 6,
+        "each coordinator is isolated and stalled"
     );
 }
 
