@@ -70,6 +70,8 @@ struct Inner {
     watch: Option<WaiterId>,
     /// The group has no members on this broker, so the share partition ends once its state is stored.
     ends: bool,
+    /// A member has arrived since `ends` was set, so the stored state is loaded again instead.
+    reloads: bool,
     /// No warning is logged before this time.
     quiet_until: Instant,
 }
@@ -190,7 +192,7 @@ impl ShareLeader {
     ) -> Arc<ShareLeader> {
         let leader = Arc::new(ShareLeader {
             id: TopicIdPartition::new(of.topic_id, of.partition),
-            of: of.clone(),
+            of,
             epoch,
             hosted,
             waiting: waiting.clone(),
@@ -205,6 +207,7 @@ impl ShareLeader {
                 timer: None,
                 watch: None,
                 ends: false,
+                reloads: false,
                 quiet_until: Instant::ZERO,
             }),
             changes: AtomicU64::new(0),
@@ -213,15 +216,19 @@ impl ShareLeader {
         let causes = vec![Cause::Partition(leader.id)];
         let watch = waiting.leave(watch, None, causes, Instant::NEVER, out);
         leader.inner().watch = Some(watch);
+        leader.read_state(now, out);
+        leader
+    }
+
+    fn read_state(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let asked = ReadState {
-            partition: of.partition,
-            leader_epoch: epoch.0,
+            partition: self.of.partition,
+            leader_epoch: self.epoch.0,
         };
-        let this = leader.clone();
+        let this = self.clone();
         let then = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
         let until = now.mono + COORDINATOR_TIMEOUT;
-        ask_state::<ReadShareGroupStateRequest>(of, asked, until, then, out);
-        leader
+        ask_state::<ReadShareGroupStateRequest>(self.of.clone(), asked, until, then, out);
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -290,9 +297,18 @@ impl ShareLeader {
         }
     }
 
-    /// Whether the share partition has ended or is about to end.
-    pub fn is_ending(&self) -> bool {
-        self.inner().ends || self.refusal().is_some()
+    /// Returns false if a fetch needs a new share partition. One that is about to end keeps the fetch until its changes
+    /// are stored, because a successor would otherwise load the state without the last delivery counts.
+    pub fn admit_fetch(&self) -> bool {
+        let mut inner = self.inner();
+        match &inner.phase {
+            Phase::Over(_) => false,
+            Phase::Leads(deliveries) if inner.ends && !deliveries.is_saved() => {
+                inner.reloads = true;
+                true
+            }
+            Phase::Loading | Phase::Leads(_) => !inner.ends,
+        }
     }
 
     /// The error for requests after the share partition has ended.
@@ -401,12 +417,16 @@ impl ShareLeader {
             .pending_acks
             .extract_if(.., |(write, _)| *write == number);
         let results: Vec<AckResult> = result.map(|(_, result)| result).collect();
+        // New members do not wait for changes that the coordinator may never accept.
+        let blocks_reload = inner.reloads && error == ErrorCode::UnknownServerError;
         drop(inner);
         for result in results {
             result.complete(error, now, out);
         }
         if is_lost(error) {
             self.end(error, now, out);
+        } else if blocks_reload {
+            self.end(ErrorCode::NotLeaderOrFollower, now, out);
         }
     }
 
@@ -461,7 +481,9 @@ impl ShareLeader {
 
     /// Ends the share partition once its state is stored, because no member is fetching any more.
     pub fn end_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
-        self.inner().ends = true;
+        let mut inner = self.inner();
+        (inner.ends, inner.reloads) = (true, false);
+        drop(inner);
         self.settle(now, out);
     }
 
@@ -481,6 +503,12 @@ impl ShareLeader {
         }
         let is_saved = deliveries.is_saved();
         let due = deliveries.deadline();
+        if inner.reloads && is_saved {
+            // The group's offsets may have been reset while it had no members. The load finds `letters` again.
+            (inner.phase, inner.ends, inner.reloads) = (Phase::Loading, false, false);
+            drop(inner);
+            return self.read_state(now, out);
+        }
         inner.letters += letters.len();
         self.warn_if_paused(&mut inner, &rules, now);
         if inner.ends && is_saved && inner.letters == 0 {
@@ -533,6 +561,10 @@ impl ShareLeader {
     /// Whether records may be delivered; see [`Deliveries::confirm`]. A silent broker is replaced when its session
     /// expires, so the lease is half a session. A partition without followers has no successor.
     pub fn is_confirmed(&self, now: Now) -> bool {
+        // Acquisitions are not stored, so they would be lost when the state is unloaded.
+        if self.inner().ends {
+            return false;
+        }
         let lease = self.waiting.partitions.view.settings.broker_session_timeout / 2;
         !self.hosted.partition.role().isr_may_change
             || self.with(|deliveries, _| deliveries.confirm(lease, now)) == Some(true)

@@ -73,7 +73,7 @@ impl Shares {
         let of = SharePartition::new(group, id.topic_id, id.partition);
         let mut leaders = self.registry.leaders();
         let known = leaders.get(&of);
-        if let Some(known) = known.filter(|l| l.epoch == epoch && !l.is_ending()) {
+        if let Some(known) = known.filter(|l| l.epoch == epoch && l.admit_fetch()) {
             return Ok(known.clone());
         }
         let at = (self.waiting.clone(), self.registry.clone());

@@ -5,7 +5,7 @@ mod limits;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
-use milena_broker::ConnectionId;
+use milena_broker::{ConnectionId, Outbox, Post};
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::initialize_share_group_state_request as initialize;
@@ -375,6 +375,35 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     lone.hang_up(a.on);
     let mut c = Member::of(&mut lone, "c", topic);
     assert_eq!(c.fetch(&mut lone, &[], 100), [(4, 5, 5), (6, 9, 4)]);
+}
+
+#[test]
+fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
+    let mut lone = start();
+    let topic = create(&mut lone, "t", &[]);
+    begin(&mut lone, topic, &[]);
+    produce(&mut lone, "t", 1);
+    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut lone, id, topic));
+    assert_eq!(a.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
+    let Some(Post::Deferred(departure)) = lone.parts.broker.shares.hung_up(a.on) else {
+        panic!("the member has no session");
+    };
+    let mut delayed = Outbox::default();
+    departure.carry_out(lone.now, &mut delayed);
+
+    b.wait_ms = 5000;
+    let request = b.request(&[], 5);
+    let sequence = lone.send(b.on, 1, &request);
+    lone.pass(1000);
+    let early = lone.answered::<ShareFetchRequest>(b.on, sequence, 1);
+    assert!(early.is_none(), "{early:?}");
+    for post in delayed.posts {
+        lone.post(post);
+    }
+    lone.pass(1000);
+    let response = lone.answered::<ShareFetchRequest>(b.on, sequence, 1);
+    assert_eq!(got(&Member::answer(&response.unwrap())), [(0, 0, 2)]);
+    assert_eq!(b.say(&mut lone, 0, 0, ACCEPT), 0);
 }
 
 #[test]
