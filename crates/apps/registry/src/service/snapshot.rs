@@ -1,6 +1,7 @@
 //! What a node knows after replaying the topic up to some offset.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use milena_base::Uuid;
@@ -16,6 +17,8 @@ const WRITER_KEY: &[u8] = br#"{"keytype":"NOOP","subject":"__milena_writer","mag
 const RECOVERY_EPOCHS: i32 = 1_000_000;
 /// The ids that are skipped for each such step, because the lost end of the topic may have assigned them.
 const RECOVERY_IDS: i32 = 100_000;
+/// Replay skips a record that decompresses to more than this. A batch of 19 KB can hold one of 600 MiB.
+const RECORD_BYTES_MAX: usize = 32 << 20;
 const RECEIPTS_MAX: usize = 256;
 /// Further skipped records are logged at the debug level.
 const WARNINGS_MAX: u64 = 100;
@@ -79,9 +82,13 @@ pub struct Snapshot {
 pub fn digest(records: &[Record]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for record in records {
-        (&record.key, &record.value).hash(&mut hasher);
+        hash_record(&record.key, record.value.as_deref(), &mut hasher);
     }
     hasher.finish()
+}
+
+fn hash_record(key: &[u8], value: Option<&[u8]>, hasher: &mut DefaultHasher) {
+    (key, value).hash(hasher);
 }
 
 impl Snapshot {
@@ -116,32 +123,35 @@ impl Snapshot {
     pub fn replay(&mut self, batch: &Batch) -> Result<(), String> {
         let header = batch.header();
         batch.check_crc().map_err(|error| error.to_string())?;
-        let records: Result<Vec<_>, _> = batch.records(Limits::default()).collect();
-        let records = records.map_err(|error| error.to_string())?;
+        let verified = batch
+            .scan(Limits::default())
+            .try_for_each(|read| read.map(drop));
+        verified.map_err(|error| error.to_string())?;
         self.skip_lost_ids(header.leader_epoch().0);
         let is_ours = header.has_producer_id() && header.producer_id() == PRODUCER_ID;
-        let (mut replayed, mut is_applied) = (Vec::new(), true);
-        for record in records {
-            let offset = record.offset.0;
+        let (mut hasher, mut is_applied) = (DefaultHasher::new(), true);
+        let mut scan = batch.scan(Limits::default());
+        let bytes_max = RECORD_BYTES_MAX.max(batch.bytes().len());
+        while let Some(Ok((outline, record))) = scan.next_within(bytes_max) {
+            let offset = outline.offset.0;
             if header.is_control() || offset < self.next_offset {
                 continue;
             }
+            let Some(record) = record else {
+                is_applied = false;
+                self.report_skipped(offset, format_args!("it has {} bytes", outline.size));
+                continue;
+            };
             let key = record.key.as_deref().unwrap_or_default();
             let value = record.value.as_deref();
             if key == WRITER_KEY {
                 self.writer = value.and_then(Writer::parse);
             } else if let Err(why) = self.state.replay(offset, key, value) {
                 is_applied = false;
-                self.skipped += 1;
-                if self.skipped <= WARNINGS_MAX {
-                    tracing::warn!(offset, "the schema registry skipped a record: {why}");
-                } else {
-                    tracing::debug!(offset, "the schema registry skipped a record: {why}");
-                }
+                self.report_skipped(offset, why);
             }
             if is_ours {
-                let (key, value) = (key.into(), value.map(Into::into));
-                replayed.push(Record { key, value });
+                hash_record(key, value, &mut hasher);
             } else if key.windows(7).any(|it| it == br#","seq":"#) {
                 self.redpanda_wrote = Some(record.timestamp.0);
             }
@@ -151,18 +161,50 @@ impl Snapshot {
             self.receipts.truncate(RECEIPTS_MAX - 1);
             self.receipts.push_front(Receipt {
                 sequence: header.base_sequence(),
-                digest: digest(&replayed),
+                digest: hasher.finish(),
                 is_applied,
             });
         }
         self.next_offset = self.next_offset.max(header.next_offset().0);
         Ok(())
     }
+
+    fn report_skipped(&mut self, offset: i64, reason: impl Display) {
+        self.skipped += 1;
+        if self.skipped <= WARNINGS_MAX {
+            tracing::warn!(offset, "the schema registry skipped a record: {reason}");
+        } else {
+            tracing::debug!(offset, "the schema registry skipped a record: {reason}");
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use milena_records::{BatchBuilder, Codec, Compression, NewRecord, batches};
+
     use super::*;
+
+    #[test]
+    fn a_record_that_decompresses_beyond_the_limit_is_skipped() {
+        let mut builder = BatchBuilder::new(Codec::of(Compression::Zstd));
+        for (id, padding) in [(1, RECORD_BYTES_MAX), (2, 0)] {
+            let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{id}}}"#);
+            let value = format!(r#"{{"id":{id},"schema":"\"int\""}}"#) + &" ".repeat(padding);
+            let record = NewRecord {
+                key: Some(key.as_bytes()),
+                value: Some(value.as_bytes()),
+                ..NewRecord::default()
+            };
+            builder.append(record).unwrap();
+        }
+        let batch = batches(builder.build().to_bytes()).next().unwrap().unwrap();
+        let mut snapshot = Snapshot::default();
+        snapshot.replay(&batch).unwrap();
+        let exists = |id| snapshot.state.by_id(id, None).is_ok();
+        assert_eq!([exists(1), exists(2)], [false, true]);
+        assert_eq!((snapshot.skipped, snapshot.next_offset), (1, 2));
+    }
 
     #[test]
     fn a_replaced_topic_keeps_its_ids_reserved() {
