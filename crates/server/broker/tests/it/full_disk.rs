@@ -318,6 +318,34 @@ fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
     assert!(!names.iter().any(|entry| entry.name.starts_with("t-0")));
 }
 
+#[test]
+fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
+    let sim = SimDisk::new(1);
+    let keys = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n";
+    let mut lone = Lone::on(Arc::new(sim.clone()), Path::new("/data"), keys);
+    let fetch_offsets = |lone: &mut Lone| {
+        let request = OffsetFetchRequest {
+            group_id: "g".into(),
+            ..Default::default()
+        };
+        let on = lone.connect();
+        lone.ask(on, 7, &request).error_code
+    };
+    let internal = "/data/__consumer_offsets-0";
+    sim.fail(Op::CreateDir, internal, ErrorKind::StorageFull, u32::MAX);
+    let find = FindCoordinatorRequest {
+        coordinator_keys: vec!["g".into()],
+        ..Default::default()
+    };
+    let on = lone.connect();
+    lone.ask(on, 6, &find);
+    lone.pass(3_000);
+    assert_ne!(fetch_offsets(&mut lone), 0);
+    sim.heal();
+    lone.pass(3_000);
+    assert_eq!(fetch_offsets(&mut lone), 0);
+}
+
 /// A node with two log directories. The second one does not hold the metadata log.
 fn with_two_directories(sim: &SimDisk) -> Lone {
     let dirs = "log.dirs=/first,/second\n";
