@@ -10,9 +10,11 @@ mod controller;
 mod fetch;
 pub mod health;
 pub mod quorum;
+mod racks;
 pub mod reassignments;
 pub mod snapshot;
 pub mod throttles;
+mod wording;
 
 pub use snapshot::{Fetched, Snapshot};
 

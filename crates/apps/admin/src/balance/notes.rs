@@ -7,8 +7,9 @@ use milena_balancer::{BrokerState, Impossible, Move, Plan};
 use super::proposal::broker_state;
 use super::{Goal, State, Status, ids, key, log_dirs, marks, name};
 use crate::TopicPartition;
-use crate::health::{abbreviated, count_racks, counted, crowding};
+use crate::racks::{count_racks, crowding};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, LEADER_RATE};
+use crate::wording::{abbreviated, counted};
 
 /// `cancelled` are the moves in progress that the goal cancels. `state` no longer has them.
 pub(super) fn all(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::marks::Owner;
 use super::{State, name};
-use crate::health::counted;
+use crate::wording::counted;
 use crate::{Replica, TopicPartition};
 
 /// Why a move does not finish.

@@ -17,12 +17,12 @@ mod tests;
 
 pub use disks::{DISK_REMEDY, DiskUsage};
 pub use quorum::{VoterStatus, voter_status};
-pub(crate) use racks::{count_racks, crowding};
 pub use replication::under_replicated;
-pub use report::{Finding, Level, Report, Unchecked, abbreviated, counted};
+pub use report::{Finding, Level, Report, Unchecked};
 pub use safe_to_stop::safe_to_stop;
 
 use crate::Snapshot;
+pub use crate::wording::{abbreviated, counted};
 
 /// Writes the command line for a tool, given its name (`kafka-topics`, `balance`) and its arguments. It adds the
 /// options that connect to the cluster.

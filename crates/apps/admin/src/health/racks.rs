@@ -1,30 +1,12 @@
 //! Partitions whose replicas are in fewer racks than they could be.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::report::partitions_have;
 use super::{CommandLine, Report, abbreviated, replication};
 use crate::Snapshot;
 use crate::balance::is_draining;
-use crate::snapshot::Broker;
+use crate::racks::{count_racks, crowding};
 
 const ABOUT: &str = "racks";
-
-/// All brokers without a rack count as one rack, as in Kafka's replica placement.
-pub(crate) fn count_racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> usize {
-    BTreeSet::from_iter(brokers.map(|broker| &broker.rack)).len()
-}
-
-/// The most replicas that share a rack, if the replicas could be in more of the cluster's `racks`. A broker that is
-/// not registered has an unknown rack, so its partitions give `None`.
-pub(crate) fn crowding(snapshot: &Snapshot, replicas: &[i32], racks: usize) -> Option<usize> {
-    let mut counts: BTreeMap<&Option<String>, usize> = BTreeMap::new();
-    for id in replicas {
-        *counts.entry(&snapshot.brokers.get(id)?.rack).or_default() += 1;
-    }
-    let is_crowded = counts.len() < racks.min(replicas.len());
-    counts.into_values().max().filter(|_| is_crowded)
-}
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     missing_racks(snapshot, report);

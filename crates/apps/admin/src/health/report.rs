@@ -1,5 +1,7 @@
 //! The result of health checks: the findings, and the checks that could not be run.
 
+use crate::wording::{abbreviated, counted};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Clients are affected now, or will be soon.
@@ -99,26 +101,6 @@ impl Report {
             summary += &format!(", {}", counted(advice, "recommendation", "recommendations"));
         }
         summary
-    }
-}
-
-/// `1 broker`, `2 brokers`.
-pub fn counted(count: usize, one: &str, many: &str) -> String {
-    format!("{count} {}", if count == 1 { one } else { many })
-}
-
-/// The first few names, and the number of the others.
-pub fn abbreviated<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
-    const SHOWN: usize = 3;
-    let names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
-    if names.len() > SHOWN + 1 {
-        format!(
-            "{} and {} more",
-            names[..SHOWN].join(", "),
-            names.len() - SHOWN
-        )
-    } else {
-        names.join(", ")
     }
 }
 

@@ -1,0 +1,21 @@
+//! Counts and lists of names in messages.
+
+/// `1 broker`, `2 brokers`.
+pub fn counted(count: usize, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
+/// The first few names, and the number of the others.
+pub fn abbreviated<T: ToString>(names: impl IntoIterator<Item = T>) -> String {
+    const SHOWN: usize = 3;
+    let names: Vec<String> = names.into_iter().map(|name| name.to_string()).collect();
+    if names.len() > SHOWN + 1 {
+        format!(
+            "{} and {} more",
+            names[..SHOWN].join(", "),
+            names.len() - SHOWN
+        )
+    } else {
+        names.join(", ")
+    }
+}
