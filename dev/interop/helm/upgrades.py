@@ -90,11 +90,19 @@ def orphaned(release: Release) -> None:
     release.fails("broker 3 was not drained", "install", replicas=3)
     release.apply("install")
 
-    pods = [release.kubelet.pods[f"milena-{ordinal}"] for ordinal in range(3)]
+    kubelet = release.kubelet
+    pods = [kubelet.pods["milena-1"], kubelet.pods["milena-2"]]
+    take_down(release, "milena-0")
+    until("pod 0 is pending", lambda: namespace.find("pods/milena-0"))
     namespace.send("DELETE", "statefulsets/milena", {"propagationPolicy": "Orphan"})
     until("the StatefulSet is deleted", lambda: not namespace.find("statefulsets/milena"))
     release.refuses("cannot change", clusterDomain="other.test")
-    release.apply(replicas=3, storage={"size": "40Gi"})
+    hooks = len(kubelet.hooks)
+    with ThreadPoolExecutor() as pool:
+        upgrade = pool.submit(release.apply, replicas=3, storage={"size": "40Gi"})
+        wait_for_hook(release, "milena-0 is not ready", hooks)
+        kubelet.held = set()
+        upgrade.result()
     assert release.hosts() == release.brokers().keys() == {0, 1, 2} and not any(pod.is_stopping for pod in pods)
     release.passed("a scale-down without a StatefulSet")
 

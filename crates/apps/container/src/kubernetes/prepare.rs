@@ -32,10 +32,14 @@ pub fn run(release: &Release) -> Result<(), String> {
         Some(leaving) => leaving,
         None => leaving_without_set(&workloads, &record, &pods)?,
     };
-    if restarts == Restarts::Checked {
-        check_orphans(&workloads, &sets, &pods)?;
-    }
+    let check_orphans = || match restarts {
+        Restarts::Checked => retry(|| check_orphans(&workloads, &sets)),
+        Restarts::Forced => Ok(()),
+    };
+    check_orphans()?;
     scale_down::run(release, &record, &leaving)?;
+    // A drain can take hours.
+    check_orphans()?;
     // If the record is missing, the next pod that starts creates it with these entries.
     if record.exists()? {
         min_isr::remember(&record)?;
@@ -113,19 +117,24 @@ fn leaving_without_set(
     }
 }
 
-/// A missing StatefulSet cannot be held. If the pod template changes, Kubernetes stops its last pod at once.
-fn check_orphans(
-    workloads: &Workloads,
-    sets: &[StatefulSet],
-    pods: &BTreeMap<i32, Pod>,
-) -> Result<(), String> {
+/// A missing StatefulSet cannot be held. If the pod template changes, Kubernetes stops its last pod at once, and each
+/// other one when those above it are ready. An error is a reason to wait.
+fn check_orphans(workloads: &Workloads, sets: &[StatefulSet]) -> Result<(), String> {
     let (release, nodes) = (workloads.release, workloads.release.nodes()?);
+    let mut pods = workloads.pods()?;
+    pods.retain(|id, _| nodes.contains(id));
     for ids in [0..FIRST_CONTROLLER_ID, FIRST_CONTROLLER_ID..i32::MAX] {
-        let is_orphaned = sets.iter().all(|set| set.first_node != ids.start);
-        let last = pods.range(ids).rfind(|(id, _)| nodes.contains(id));
-        if let Some((id, pod)) = last.filter(|(_, pod)| is_orphaned && pod.is_ready) {
+        if sets.iter().any(|set| set.first_node == ids.start) {
+            continue;
+        }
+        let pods: Vec<_> = pods.range(ids).collect();
+        let mut overtaken = pods.iter().rev().skip_while(|(_, pod)| !pod.is_ready);
+        if let Some((_, pod)) = overtaken.find(|(_, pod)| !pod.is_ready) {
+            return Err(format!("{} is not ready", pod.name));
+        }
+        if let Some((id, pod)) = pods.last().filter(|(_, pod)| pod.is_ready) {
             let reason = |cause| format!("{} cannot stop yet: {cause}", pod.name);
-            retry(|| stop_check::check(release, *id).map_err(reason))?;
+            stop_check::check(release, **id).map_err(reason)?;
         }
     }
     Ok(())
