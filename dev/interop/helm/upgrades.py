@@ -73,8 +73,7 @@ def guarded(release: Release) -> None:
 
     others = [kubelet.pods["milena-0"], kubelet.pods["milena-1"]]
     time_out(release, config=QUICK | {"num.partitions": "${env:MISSING}"})
-    until("pod 2 fails", lambda: kubelet.errors)
-    assert "milena-2" in kubelet.errors.pop()
+    until("pod 2 cannot start", lambda: (pod := kubelet.pods.get("milena-2")) and "no variable MISSING" in pod.log.read_text())
     release.apply()
     assert not any(pod.is_stopping for pod in others) and strategy(release) == "RollingUpdate"
     release.passed("an upgrade repairs the one pod that a faulty upgrade has reached")
