@@ -2,10 +2,11 @@
 
 use std::cell::RefCell;
 use std::fmt::{self, Write};
+use std::sync::OnceLock;
 
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
-use tracing::{Event, Level, Metadata, Subscriber};
+use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 
 use crate::plan::{MILLI, SECOND, Time};
 
@@ -68,6 +69,10 @@ impl Transcript {
 
 /// Runs with the nodes' log lines going to the transcript.
 pub fn listening<T>(body: impl FnOnce() -> T) -> T {
+    // While only one subscriber exists, `tracing` disables a call site for good if a thread without a subscriber
+    // reaches it first. Tests run beside each other, so a second subscriber is kept.
+    static SECOND_SUBSCRIBER: OnceLock<Dispatch> = OnceLock::new();
+    SECOND_SUBSCRIBER.get_or_init(|| Dispatch::new(Collector));
     tracing::subscriber::with_default(Collector, body)
 }
 
