@@ -24,6 +24,7 @@ const SPEAKERS: &[&str] = &[
     "milena",
     "milena_admin",
     "milena_auth",
+    "milena_backup",
     "milena_broker",
     "milena_console",
     "milena_coordinator",
