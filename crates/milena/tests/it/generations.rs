@@ -30,8 +30,10 @@ fn generations(home: &Home) -> Vec<String> {
 
 fn wait_for_generations(home: &Home, count: usize) -> Vec<String> {
     until("the generations are complete", || {
+        // A generation can appear between the two listings, so the second one checks that all are complete.
+        let ids = generations(home);
         let is_complete = !restored(home, &["--list"]).contains("Complete as of:  -");
-        Some(generations(home)).filter(|ids| is_complete && ids.len() == count)
+        (is_complete && ids.len() == count).then_some(ids)
     })
 }
 
