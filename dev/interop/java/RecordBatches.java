@@ -57,6 +57,7 @@ import org.apache.kafka.storage.log.metrics.BrokerTopicStats;
 public final class RecordBatches {
     private static final int REPORTED_MAX = 40;
     private static final int LEADER_EPOCH = 7;
+    private static final int BASE_TIMESTAMP_AT = 27;
 
     private final Map<String, Long> counts = new TreeMap<>();
     private int differences = 0;
@@ -143,7 +144,7 @@ public final class RecordBatches {
         } else if (!indexes.equals(ourIndexes)) {
             differ(what + ": Kafka blames " + indexes + ", Milena " + ourIndexes);
         } else if (thrown == null) {
-            compareStored(what, ours);
+            compareStored(what, sent, ours);
         }
         count(code.name());
         if (thrown == null)
@@ -194,7 +195,11 @@ public final class RecordBatches {
         }
     }
 
-    private void compareStored(String what, byte[] ours) throws IOException {
+    private static boolean isStoredAsSent(byte[] stored, byte[] sent) {
+        return stored.length <= sent.length && Arrays.equals(stored, 61, stored.length, sent, 61, stored.length);
+    }
+
+    private void compareStored(String what, byte[] sent, byte[] ours) throws IOException {
         FileRecords file = (FileRecords) log.read(0, 1 << 26, FetchIsolation.LOG_END, true).records;
         ByteBuffer read = ByteBuffer.allocate(file.sizeInBytes());
         file.readInto(read, 0);
@@ -210,6 +215,10 @@ public final class RecordBatches {
             differ(what + ": stored bytes differ\n  " + hex(theirs) + "\n  " + hex(ours));
         byte[] head = Arrays.copyOfRange(ours, 21, 61);
         byte[] hisHead = Arrays.copyOfRange(theirs, 21, 61);
+        // Milena compresses a batch again if librdkafka cannot read its framing, which makes the first record's
+        // timestamp the base. The records' own timestamps are compared below.
+        if (isStoredAsSent(theirs, sent) && !isStoredAsSent(ours, sent))
+            System.arraycopy(ours, BASE_TIMESTAMP_AT, hisHead, BASE_TIMESTAMP_AT - 21, Long.BYTES);
         if (!Arrays.equals(head, hisHead))
             differ(what + ": headers differ\n  " + hex(hisHead) + "\n  " + hex(head));
         else if (!mine.isValid() || !same(list(mine), hisRecords))

@@ -188,7 +188,8 @@ const SIMPLE: &[(&str, &str)] = &[
         "0",
     ),
     (
-        r#"{"scale": 2, "type": "bytes", "precision": 9, "logicalType": "decimal"}"#,
+        // Java's random bytes must fit: unlike Java, Milena rejects a value beyond the precision.
+        r#"{"scale": 2, "type": "bytes", "precision": 200, "logicalType": "decimal"}"#,
         r#""x""#,
     ),
 ];
