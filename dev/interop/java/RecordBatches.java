@@ -215,10 +215,13 @@ public final class RecordBatches {
             differ(what + ": stored bytes differ\n  " + hex(theirs) + "\n  " + hex(ours));
         byte[] head = Arrays.copyOfRange(ours, 21, 61);
         byte[] hisHead = Arrays.copyOfRange(theirs, 21, 61);
-        // Milena compresses a batch again if librdkafka cannot read its framing, which makes the first record's
-        // timestamp the base. The records' own timestamps are compared below.
-        if (isStoredAsSent(theirs, sent) && !isStoredAsSent(ours, sent))
-            System.arraycopy(ours, BASE_TIMESTAMP_AT, hisHead, BASE_TIMESTAMP_AT - 21, Long.BYTES);
+        // Milena also compresses a batch again if librdkafka cannot read its framing. If the client has marked that
+        // batch as LogAppendTime, its records get the batch's timestamp, as they do when Kafka compresses it again.
+        if (isStoredAsSent(theirs, sent) && his.timestampType() == TimestampType.CREATE_TIME
+            && only(sent).timestampType() == TimestampType.LOG_APPEND_TIME) {
+            ByteBuffer.wrap(hisHead).putLong(BASE_TIMESTAMP_AT - 21, his.maxTimestamp());
+            hisRecords = list(only(sent));
+        }
         if (!Arrays.equals(head, hisHead))
             differ(what + ": headers differ\n  " + hex(hisHead) + "\n  " + hex(head));
         else if (!mine.isValid() || !same(list(mine), hisRecords))
