@@ -215,7 +215,11 @@ impl Log {
             }
             if removal == Removal::LocalCopy && !self.is_uploaded_below(end) {
                 if next.is_none() {
-                    done.rolled = self.roll(now)?; // only a closed segment is uploaded
+                    // Only a closed segment is uploaded. On a full disk, the others make room for that first.
+                    match self.roll(now) {
+                        Err(fault) if fault.is_full() && count > 0 => {}
+                        rolled => done.rolled = rolled?,
+                    }
                 }
                 break;
             }
@@ -225,8 +229,12 @@ impl Log {
             return Ok(());
         }
         if count == segments.len() {
-            match self.roll_for_deletion(now) {
-                // No file can be created, so the active segment stays until the others have made room.
+            let rolled = match removal {
+                Removal::Records => self.roll_for_deletion(now),
+                Removal::LocalCopy => self.roll(now), // the snapshot replaces the local records
+            };
+            match rolled {
+                // A file does not fit, so the active segment stays until the others have made room.
                 Err(fault) if fault.is_full() && count > 1 => count -= 1,
                 rolled => done.rolled = rolled?,
             }

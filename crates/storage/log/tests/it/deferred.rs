@@ -148,3 +148,26 @@ fn an_index_below_the_recovery_point_is_rebuilt_completely_or_not_at_all() {
     disk.heal();
     check_records(&home.open(OpenHints::NEW).0, 40);
 }
+
+#[test]
+fn the_snapshot_that_retention_skips_makes_no_difference_after_a_restart() {
+    for is_full in [false, true] {
+        let disk = SimDisk::new(1);
+        let home = Home::simulated(&disk, small());
+        let mut log = home.open_new();
+        append(&mut log, producer_batch(1, 0, 0, 3, false));
+        if is_full {
+            fill_disk(&disk);
+        }
+        let retained = log.retention(at(30 * 24 * 3_600_000), Offset(3)).unwrap();
+        retained.rolled.unwrap().run().unwrap();
+        let has_snapshot = home.file_names().contains(&format!("{:020}.snapshot", 3));
+        assert_eq!(has_snapshot, !is_full);
+        assert_eq!(log.active_producers().count(), 1);
+        drop(log);
+        // As in Kafka, a start removes the snapshot at the log start offset.
+        let log = home.open_after_crash(Offset(3), Offset(3)).0;
+        assert_eq!(log.log_end(), Offset(3));
+        assert_eq!(log.active_producers().count(), 0);
+    }
+}

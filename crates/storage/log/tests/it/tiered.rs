@@ -1,9 +1,10 @@
 //! The local part of a tiered log.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use milena_base::{Epoch, Offset, Timestamp};
-use milena_disk::SimDisk;
+use milena_disk::{Op, SimDisk};
 use milena_log::checkpoint::parse_epochs;
 use milena_log::{
     AppendOrigin, DeletionRequest, EpochEntry, Log, LogOptions, ReadError, RemoteState, Tiering,
@@ -84,6 +85,35 @@ fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
     assert_eq!(offsets(&log), [15, 20, 30]);
     log.advance_log_start(&DeletionRequest(Offset(25)));
     assert_eq!(offsets(&log), [25, 25, 30]);
+}
+
+#[test]
+fn on_a_full_disk_local_retention_frees_space_and_keeps_the_producers() {
+    for highest_remote in [31, 29] {
+        let disk = SimDisk::new(1);
+        let home = Home::simulated(&disk, tiered());
+        home.disk.sync_dir("/".as_ref()).unwrap();
+        let mut log = filled(&home);
+        try_append(
+            &mut log,
+            producer_batch(8, 0, 0, 2, false),
+            2,
+            AppendOrigin::Client,
+        )
+        .unwrap();
+        log.flush(at(1_000).mono).unwrap();
+        disk.fail(Op::Write, ".snapshot", ErrorKind::StorageFull, u32::MAX);
+        // The active segment stays even if it is uploaded, because no snapshot has its producer.
+        expire(&mut log, Some(highest_remote));
+        assert_eq!(offsets(&log), [0, 30, 32]);
+        disk.heal();
+        expire(&mut log, Some(31));
+        assert_eq!(offsets(&log), [0, 32, 32]);
+        disk.power_cut_losing_all();
+        let log = home.open_after_crash(Offset(32), Offset(0)).0;
+        let producers = log.active_producers().map(|entry| entry.producer_id);
+        assert_eq!(producers.collect::<Vec<_>>(), [7, 8]);
+    }
 }
 
 #[test]
