@@ -1,13 +1,11 @@
-//! Converts between batches of a log and the records of shards.
+//! Builds the batches of a log from the records of shards.
 
-use bytes::Bytes;
 use milena_base::Timestamp;
 use milena_records::{
-    Batch, BatchBuilder, BuildError, Codec, ControlType, Limits, NewRecord, ValidBatch, batches,
-    marker_batch,
+    BatchBuilder, BuildError, Codec, ControlType, NewRecord, ValidBatch, marker_batch,
 };
 
-use crate::{KeyValue, LoadedRecord, Marker, Payload, Producer};
+use crate::{KeyValue, Marker, Producer};
 
 /// The sequence number of batches that are not idempotent.
 const NO_SEQUENCE: i32 = -1;
@@ -61,40 +59,4 @@ fn fill(
         })?;
     }
     Ok(builder.build())
-}
-
-/// Reads the records of complete batches for [`crate::Event::Records`]. The error describes the corruption. The result
-/// shares the input's memory.
-pub fn read_batches(bytes: Bytes, limits: Limits) -> Result<Vec<LoadedRecord>, String> {
-    let mut loaded = Vec::new();
-    for batch in batches(bytes) {
-        let batch = batch.map_err(|error| error.to_string())?;
-        read_batch(&batch, limits, &mut loaded)?;
-    }
-    Ok(loaded)
-}
-
-fn read_batch(batch: &Batch, limits: Limits, loaded: &mut Vec<LoadedRecord>) -> Result<(), String> {
-    let header = batch.header();
-    for record in batch.records(limits) {
-        let record = record.map_err(|error| error.to_string())?;
-        let payload = if header.is_control() {
-            match record.key.as_deref().and_then(ControlType::of_key) {
-                Some(ControlType::Commit) => Payload::EndTransaction { committed: true },
-                Some(ControlType::Abort) => Payload::EndTransaction { committed: false },
-                _ => continue,
-            }
-        } else {
-            Payload::Data(KeyValue {
-                key: record.key.unwrap_or_default(),
-                value: record.value,
-            })
-        };
-        loaded.push(LoadedRecord {
-            offset: record.offset,
-            producer_id: header.producer_id(),
-            payload,
-        });
-    }
-    Ok(())
 }

@@ -25,6 +25,7 @@ mod event;
 mod fake_logs;
 mod front;
 mod handoff;
+mod load;
 mod place;
 mod question;
 mod runtime;
@@ -33,11 +34,12 @@ mod slot;
 mod timers;
 mod turn;
 
-pub use batch::{build_batch, build_marker, build_transactional_batch, read_batches};
+pub use batch::{build_batch, build_marker, build_transactional_batch};
 pub use event::{Batch, Effect, Event, LargeAnswer, LoadedRecord, LogEnd, Payload};
 pub use fake_logs::FakeLogs;
 pub use front::Front;
 pub use handoff::Handoff;
+pub use load::{PREFIX_BYTES, read_batches};
 pub use place::{Owner, owner_of, partition_for};
 pub use question::{
     Question, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,

@@ -1,15 +1,17 @@
 //! Tests `Front` with a toy shard that stores a table of numbers.
 
+mod load;
 mod toy;
 
 use std::any::Any;
 
+use load::read_all;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 use milena_coordinator::{
     Batch, Effect, Event, Front, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer,
-    Response, build_batch, read_batches,
+    Response, build_batch,
 };
-use milena_records::{Codec, Compression, Limits};
+use milena_records::{Codec, Compression};
 use toy::{Answer, Ask, Toy};
 
 const SHARD: i32 = 3;
@@ -490,15 +492,15 @@ fn records_round_trip_through_batches() {
     for compression in [Compression::None, Compression::Lz4] {
         let batch = build_batch(&records, Codec::of(compression), milena_base::Timestamp(5));
         let bytes = batch.unwrap().to_bytes();
-        let read = read_batches(bytes.clone(), Limits::default()).unwrap();
+        let read = read_all(bytes.clone()).unwrap();
         let payloads: Vec<Payload> = read.iter().map(|record| record.payload.clone()).collect();
         assert_eq!(payloads, records.clone().map(Payload::Data));
         assert_eq!(read[1].offset, Offset(1));
         assert!(read.iter().all(|record| record.producer_id == -1));
-        assert!(read_batches(bytes.slice(..70), Limits::default()).is_ok_and(|r| r.is_empty()));
+        assert!(read_all(bytes.slice(..70)).is_ok_and(|r| r.is_empty()));
         let mut torn = bytes.to_vec();
         torn[16] = 1;
-        assert!(read_batches(torn.into(), Limits::default()).is_err());
+        assert!(read_all(torn.into()).is_err());
     }
 }
 

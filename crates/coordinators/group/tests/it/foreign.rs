@@ -10,7 +10,7 @@ use milena_coordinator::Shard;
 use milena_group::{
     GroupConfig, GroupRecord, GroupShard, LoadedRecord, Payload, build_batch, read_batches,
 };
-use milena_records::{Codec, Compression, Limits};
+use milena_records::{Codec, Compression};
 
 use crate::print::Names;
 use crate::transcripts::Player;
@@ -19,7 +19,17 @@ use crate::world::World;
 const SEGMENT: &[u8] = include_bytes!("../fixtures/kafka-4.4.0-consumer-offsets.log");
 
 fn segment() -> Vec<LoadedRecord> {
-    read_batches(Bytes::from_static(SEGMENT), Limits::default()).unwrap()
+    read_all(Bytes::from_static(SEGMENT))
+}
+
+fn read_all(bytes: Bytes) -> Vec<LoadedRecord> {
+    let mut records = Vec::new();
+    let take = |part| {
+        records.extend(part);
+        Ok(())
+    };
+    read_batches(bytes, |_| true, take).unwrap();
+    records
 }
 
 #[test]
@@ -68,7 +78,7 @@ fn appended_batches_load_again() {
     });
     let data: Vec<_> = data.collect();
     let batch = build_batch(&data, Codec::of(Compression::None), Timestamp(5)).unwrap();
-    for record in read_batches(batch.to_bytes(), Limits::default()).unwrap() {
+    for record in read_all(batch.to_bytes()) {
         world.logs.write(0, record.producer_id, record.payload);
     }
     world.elect(0);

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, TopicIdPartition, planted, reached};
 use milena_coordinator::{
-    Batch, Event, LogEnd, Producer, build_batch, build_marker, build_transactional_batch,
-    read_batches,
+    Batch, Event, LoadedRecord, LogEnd, Producer, build_batch, build_marker,
+    build_transactional_batch, read_batches,
 };
 use milena_log::AppendOrigin;
-use milena_records::{Codec, Limits, batches};
+use milena_records::{Codec, batches};
 use milena_replica::TransactionCheck;
 use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::coordinators::appends::Coordinated;
+use crate::coordinators::prefixes::is_truncated;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -193,15 +194,18 @@ impl CoordinatorLog {
             if next == from {
                 return Err("a batch is truncated".into());
             }
-            let mut records = read_batches(bytes, Limits::default())?;
-            records.retain(|record| record.offset >= from);
-            count += records.len();
-            take(Event::Records {
-                shard,
-                epoch,
-                records,
-                high_watermark: high_watermark()?,
-            });
+            let take_part = |mut records: Vec<LoadedRecord>| {
+                records.retain(|record| record.offset >= from);
+                count += records.len();
+                take(Event::Records {
+                    shard,
+                    epoch,
+                    records,
+                    high_watermark: high_watermark()?,
+                });
+                Ok(())
+            };
+            read_batches(bytes, |prefix| is_truncated(self.topic, prefix), take_part)?;
         }
         let end = LogEnd {
             log_end: next,

@@ -11,6 +11,7 @@ pub(crate) mod mailbox;
 pub(crate) mod marker_calls;
 pub(crate) mod markers;
 pub(crate) mod own_requests;
+mod prefixes;
 pub(crate) mod share_state;
 pub(crate) mod surveyor;
 pub(crate) mod transactions;

@@ -1,0 +1,122 @@
+//! Reads the records of shards from the batches of a log.
+//!
+//! A client with write access to an internal topic can append a batch of a few kilobytes that decompresses to 2 GiB.
+//! No record is skipped for its size, because the state of a large group is a large record too. Instead, the records
+//! are passed on in parts, and a large key or value is held only if parsing needs more than its beginning.
+
+use bytes::Bytes;
+use milena_base::Offset;
+use milena_records::{
+    Batch, Compression, ControlType, Field, Limits, Outline, Piece, RecordError, Scan, batches,
+};
+
+use crate::{KeyValue, LoadedRecord, Payload};
+
+/// A part is passed on once its records need this much memory.
+const PART_BYTES: usize = 8 << 20;
+/// The length of the prefix of a compressed key or value that is read first.
+pub const PREFIX_BYTES: usize = 1 << 20;
+
+/// Reads the records of complete batches, and passes them to `take` in one or more parts, each for an
+/// [`crate::Event::Records`]. The error describes the corruption, or is the error of `take`.
+///
+/// `is_truncated` receives the prefix of a large record, and returns whether parsing reaches the end of its key or
+/// value. Only then is the whole record read. Records of uncompressed batches share the input's memory.
+pub fn read_batches(
+    bytes: Bytes,
+    is_truncated: impl Fn(&KeyValue) -> bool,
+    mut take: impl FnMut(Vec<LoadedRecord>) -> Result<(), String>,
+) -> Result<(), String> {
+    let (mut part, mut part_bytes) = (Vec::new(), 0);
+    for batch in batches(bytes) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        for record in records(&batch, &is_truncated) {
+            let (offset, record) = record.map_err(|error| error.to_string())?;
+            part_bytes += size_of::<LoadedRecord>() + held_bytes(&record);
+            part.extend(loaded(&batch, offset, record));
+            if part_bytes >= PART_BYTES {
+                take(std::mem::take(&mut part))?;
+                part_bytes = 0;
+            }
+        }
+    }
+    take(part)
+}
+
+fn records<'a>(
+    batch: &'a Batch,
+    is_truncated: &'a impl Fn(&KeyValue) -> bool,
+) -> Box<dyn Iterator<Item = Result<(Offset, KeyValue), RecordError>> + 'a> {
+    if batch.header().compression() == Ok(Compression::None) {
+        return Box::new(batch.records(Limits::default()).map(|record| {
+            let record = record?;
+            let (key, value) = (record.key.unwrap_or_default(), record.value);
+            Ok((record.offset, KeyValue { key, value }))
+        }));
+    }
+    let mut scan = batch.scan(Limits::default());
+    // A second scan follows the first one, so that a batch is decompressed at most twice.
+    let (mut second, mut lag) = (None, 0);
+    Box::new(std::iter::from_fn(move || {
+        let mut read = next_prefix(&mut scan, PREFIX_BYTES)?;
+        let is_incomplete = |(outline, prefix): &(Outline, KeyValue)| {
+            outline.key_bytes.max(outline.value_bytes) > PREFIX_BYTES as i32 && is_truncated(prefix)
+        };
+        if read.as_ref().is_ok_and(is_incomplete) {
+            let second = second.get_or_insert_with(|| batch.scan(Limits::default()));
+            second.take(std::mem::take(&mut lag)).for_each(drop);
+            read = next_prefix(second, usize::MAX).unwrap_or(Err(RecordError::Cut));
+        } else {
+            lag += 1;
+        }
+        Some(read.map(|(outline, record)| (outline.offset, record)))
+    }))
+}
+
+/// Reads the next record, with at most `bytes_max` bytes each of its key and value, and without its headers.
+fn next_prefix(
+    scan: &mut Scan<'_>,
+    bytes_max: usize,
+) -> Option<Result<(Outline, KeyValue), RecordError>> {
+    let (mut key, mut value) = (Vec::new(), Vec::new());
+    let outline = scan.next_with(|piece| {
+        let (Piece::Length(field, _) | Piece::Bytes(field, _)) = piece;
+        let out: &mut Vec<u8> = match field {
+            Field::Key => &mut key,
+            Field::Value => &mut value,
+            _ => return,
+        };
+        match piece {
+            Piece::Length(_, length) => out.reserve_exact(bytes_max.min(length.max(0) as usize)),
+            Piece::Bytes(_, bytes) => {
+                out.extend_from_slice(&bytes[..bytes.len().min(bytes_max - out.len())]);
+            }
+        }
+    })?;
+    Some(outline.map(|outline| {
+        let (key, value) = (key.into(), (outline.value_bytes >= 0).then(|| value.into()));
+        (outline, KeyValue { key, value })
+    }))
+}
+
+fn held_bytes(record: &KeyValue) -> usize {
+    record.key.len() + record.value.as_ref().map_or(0, Bytes::len)
+}
+
+/// `None` for a control record that is not a transaction marker.
+fn loaded(batch: &Batch, offset: Offset, record: KeyValue) -> Option<LoadedRecord> {
+    let payload = if batch.header().is_control() {
+        match ControlType::of_key(&record.key)? {
+            ControlType::Commit => Payload::EndTransaction { committed: true },
+            ControlType::Abort => Payload::EndTransaction { committed: false },
+            _ => return None,
+        }
+    } else {
+        Payload::Data(record)
+    };
+    Some(LoadedRecord {
+        offset,
+        producer_id: batch.header().producer_id(),
+        payload,
+    })
+}
