@@ -10,6 +10,7 @@ mod logs;
 mod offsets;
 mod ownership;
 mod plan;
+mod records;
 mod removal;
 mod segments;
 mod takeover;

@@ -10,8 +10,9 @@ use milena_protocol::{
     GroupCoordinatorKey, GroupCoordinatorValue, ShareCoordinatorKey, ShareCoordinatorValue,
     ShareSnapshotKey, ShareSnapshotValue,
 };
-use milena_records::{ControlType, Limits, ValidBatch};
+use milena_records::{Batch, ControlType, ValidBatch};
 
+use super::records::bounded_records;
 use super::{Plan, Source};
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
@@ -57,8 +58,10 @@ impl<'a> StoredOffsets<'a> {
         if ![GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&self.topic) {
             return Ok(());
         }
+        let batch =
+            Batch::parse(batch.to_bytes()).map_err(|why| Error::corrupt(self.topic, why))?;
         let header = batch.header();
-        for record in batch.records(Limits::default()) {
+        for record in bounded_records(self.topic, &batch) {
             let record = record.map_err(|why| Error::corrupt(self.topic, why))?;
             let Some(key) = record.key else { continue };
             if header.is_control() {

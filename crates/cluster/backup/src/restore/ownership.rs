@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_node_dirs::recovery::{EPOCH_STEP, Origin};
-use milena_records::Limits;
+use milena_records::Batch;
 use milena_tiered::catalog::{self, MetadataRecord};
 use milena_tiered::{RemoteStorage, SegmentMetadata};
 
 use super::Backup;
+use super::records::bounded_records;
 use crate::Error;
 use crate::blobs::Input;
 use crate::layout::chain_with_gaps;
@@ -109,7 +110,8 @@ impl Uploads {
     async fn read_piece(&mut self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
         let mut input = Input::open(storage, key).await?;
         while let Some(batch) = input.batch().await? {
-            let values = batch.records(Limits::default()).flatten();
+            let batch = Batch::parse(batch.to_bytes()).map_err(|why| Error::corrupt(key, why))?;
+            let values = bounded_records(catalog::TOPIC, &batch).flatten();
             for value in values.filter_map(|record| record.value) {
                 if let Ok(MetadataRecord::Add(segment)) = MetadataRecord::decode(&value) {
                     let first = self.first_offsets.entry(segment.id.partition);
