@@ -238,6 +238,7 @@ impl Search {
     ) -> Option<Option<i64>> {
         let (batches, aborted) = (peek::batches(data), data.aborted_transactions.as_deref());
         let mut fetched = Fetched::new(partition.clone(), batches, self.offset, aborted, false);
+        fetched.record_bytes_max = 0; // only the timestamp is needed
         if let Some(record) = fetched.next_record().ok()? {
             return Some((record.offset < end).then_some(record.timestamp));
         }

@@ -12,8 +12,8 @@ use milena_records::{
 use super::TopicPartition;
 use crate::Error;
 
-/// The records of a compressed batch are held in memory in parts of about this size.
-const PART_BYTES: usize = 32 << 20;
+/// The records of a compressed batch are held in memory in parts of about this size. It also limits one poll.
+pub(crate) const PART_BYTES: usize = 32 << 20;
 
 /// A record that was read from a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,16 @@ pub struct ConsumerRecord {
     pub delivery_count: Option<i16>,
     /// The record's size, if its key, value and headers were left out because of [`Fetched::record_bytes_max`].
     pub omitted_bytes: Option<u32>,
+}
+
+impl ConsumerRecord {
+    /// The memory that the record needs, with its contents.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let header = |it: &Header| size_of::<Header>() + it.key.len() + length(&it.value);
+        let headers: usize = self.headers.iter().map(header).sum();
+        size_of::<ConsumerRecord>() + length(&self.key) + length(&self.value) + headers
+    }
 }
 
 /// The records of one partition in a Fetch response.

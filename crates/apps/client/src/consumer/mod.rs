@@ -22,6 +22,7 @@ use tokio::time::{Duration, Instant, timeout_at};
 
 pub use assignor::{Assignor, Member, TopicPartition};
 pub use config::{ConsumerConfig, Protocol, Reset};
+pub(crate) use fetched::PART_BYTES;
 pub use fetched::{ConsumerRecord, Fetched};
 pub use member::{LastAssignment, assigned, subscription};
 pub use offsets::{OffsetAndEpoch, committed, list_offsets};
@@ -201,8 +202,8 @@ impl Consumer {
         }
     }
 
-    /// Like Kafka's `poll`: returns buffered records, limited by `most` and `max.poll.records`. If there are none, it
-    /// waits for some and returns an empty list on timeout.
+    /// Like Kafka's `poll`: returns buffered records, limited by `most`, `max.poll.records` and about 32 MiB. If there
+    /// are none, it waits for some and returns an empty list on timeout.
     pub async fn poll(
         &mut self,
         within: Duration,
@@ -210,15 +211,18 @@ impl Consumer {
     ) -> Result<Vec<ConsumerRecord>, Error> {
         let begun = Instant::now();
         let most = most.min(self.config.poll_records_max);
-        let mut records = Vec::new();
-        while records.len() < most {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while records.len() < most && bytes < PART_BYTES {
             let until = if records.is_empty() {
                 begun + within
             } else {
                 begun
             };
             match self.next(until).await? {
-                Some(record) => records.push(record),
+                Some(record) => {
+                    bytes += record.memory_bytes();
+                    records.push(record);
+                }
                 None => break,
             }
         }

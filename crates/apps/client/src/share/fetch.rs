@@ -16,7 +16,7 @@ use milena_protocol::{
 use tokio::time::{Duration, Instant};
 
 use super::acks::{Acks, Part, runs};
-use super::{Acknowledge, Delivery, Event, Settled, ShareConsumer};
+use super::{Acknowledge, Event, Settled, ShareConsumer};
 use crate::consumer::Fetched;
 use crate::{Error, Target};
 
@@ -201,7 +201,7 @@ impl ShareConsumer {
         self.settle(acks, &|part| {
             refused.get(part).map_or(Ok(()), |error| Err(error.clone()))
         });
-        Ok(())
+        self.fill_ready()
     }
 
     fn take_partition(&mut self, node: i32, part: Part, data: PartitionData) -> Result<(), Error> {
@@ -220,23 +220,9 @@ impl ShareConsumer {
             return Ok(());
         };
         let check = self.config.check_crcs;
-        let mut found = BTreeMap::new();
-        let mut fetched = Fetched::new((name, part.1), detached(&records), 0, None, check);
-        while let Some(record) = fetched.next_record()? {
-            found.insert(record.offset, record);
-        }
-        for lent in data.acquired_records {
-            for offset in lent.first_offset..=lent.last_offset {
-                let Some(mut record) = found.remove(&offset) else {
-                    // The offset is a transaction marker or was removed by compaction.
-                    let acks = self.acks.entry(node).or_default();
-                    acks.add(part, offset, Acknowledge::Gap);
-                    continue;
-                };
-                record.delivery_count = Some(lent.delivery_count);
-                self.ready.push_back(Delivery { record, node, part });
-            }
-        }
+        let fetched = Fetched::new((name, part.1), detached(&records), 0, None, check);
+        self.acquired
+            .push(node, part, fetched, &data.acquired_records);
         Ok(())
     }
 
@@ -246,6 +232,7 @@ impl ShareConsumer {
         let acks = self.acks.remove(&node).unwrap_or_default();
         self.settle(acks, &|_| Err(error.clone()));
         self.ready.retain(|delivery| delivery.node != node);
+        self.acquired.forget(node);
         self.client.report(error);
         self.fetch_resume = self.soon();
         self.refresh = self.fetch_resume;
@@ -277,6 +264,7 @@ impl ShareConsumer {
         let answer = self.call_acknowledge(node, CLOSES, &acks).await;
         self.sessions.remove(&node);
         self.ready.retain(|delivery| delivery.node != node);
+        self.acquired.forget(node);
         self.settle_by(acks, answer);
     }
 

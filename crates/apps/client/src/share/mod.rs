@@ -4,6 +4,7 @@
 //! As in [`crate::Consumer`], each request in flight is a task whose response arrives as an event.
 
 mod acks;
+mod acquired;
 mod backlog;
 mod config;
 mod fetch;
@@ -24,6 +25,7 @@ use crate::consumer::ConsumerRecord;
 use crate::metrics::Sensor;
 use crate::{Client, Error, Metric};
 use acks::{Acks, Part};
+use acquired::Acquired;
 use fetch::Session;
 use member::Membership;
 
@@ -56,6 +58,8 @@ pub struct ShareConsumer {
     /// Leaders with a fetch in flight.
     fetching: BTreeSet<i32>,
     under_way: JoinSet<Event>,
+    /// Acquired records that are not decompressed yet. They follow those in `ready`.
+    acquired: Acquired,
     ready: VecDeque<Delivery>,
     /// Records that were returned to the caller and are not acknowledged yet.
     held: BTreeMap<(Part, i64), Delivery>,
@@ -92,6 +96,7 @@ impl ShareConsumer {
             sessions: BTreeMap::new(),
             fetching: BTreeSet::new(),
             under_way: JoinSet::new(),
+            acquired: Acquired::default(),
             ready: VecDeque::new(),
             held: BTreeMap::new(),
             renewing: BTreeMap::new(),
@@ -129,6 +134,7 @@ impl ShareConsumer {
             self.commit().await?;
         }
         loop {
+            self.fill_ready()?;
             if !self.ready.is_empty() {
                 return Ok(self.hand_out());
             }
@@ -138,6 +144,14 @@ impl ShareConsumer {
                 return Ok(Vec::new());
             }
         }
+    }
+
+    /// Reads the next part of the acquired records, once the previous part was returned to the caller.
+    fn fill_ready(&mut self) -> Result<(), Error> {
+        if !self.ready.is_empty() {
+            return Ok(());
+        }
+        self.acquired.read_part(&mut self.ready, &mut self.acks)
     }
 
     fn hand_out(&mut self) -> Vec<Delivery> {
