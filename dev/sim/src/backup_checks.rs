@@ -50,7 +50,7 @@ impl Command {
     ) -> Result<Plan, Error> {
         let backups = self.list();
         self.runtime.run(async {
-            let plan = Plan::read(&self.storage, &backups, backup).await?;
+            let plan = Plan::read(&self.storage, &backups, backup, config).await?;
             let mut target = Target::new(&plan, config, None, false)?;
             adjust(&mut target);
             let disk = Arc::new(disk.clone());

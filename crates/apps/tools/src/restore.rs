@@ -117,7 +117,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let backup = backup
             .inspect_err(|_| list_if_several(&backups))
             .map_err(failed)?;
-        let plan = remote.block_on(Plan::read(&remote.storage, &backups, backup));
+        let plan = remote.block_on(Plan::read(&remote.storage, &backups, backup, &config));
         return restore_plan(&remote, &plan.map_err(failed)?, &config, &options);
     }
     Ok(0)

@@ -16,9 +16,9 @@
 //! An object appears atomically, so a listing is all the index that a restore needs.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
+use milena_base::{Epoch, Offset, Prng, Timestamp, TopicIdPartition, Uuid};
 use milena_metadata::Image;
 use milena_tiered::RemoteStorage;
 use milena_tiered::store::ObjectInfo;
@@ -30,6 +30,33 @@ pub const ROOT: &str = "milena-backup/";
 pub const VERSION_1: &str = "v1";
 /// Ends the key of positions that were written although a log could not be backed up.
 const PARTIAL: &str = "-partial";
+
+/// The cluster id of the read-only copies of a cluster. It is derived, so that the two can find each other's backups.
+pub fn copy_id(cluster_id: &str) -> String {
+    let seed = cluster_id.bytes().fold(0, |seed: u64, byte| {
+        Prng::new(seed ^ u64::from(byte)).next_u64()
+    });
+    Uuid::random(&mut Prng::new(seed)).to_string()
+}
+
+/// Whether two cluster ids are equal, or those of a copy and its original. Such clusters share remote segments.
+pub fn are_related(one: &str, other: &str) -> bool {
+    one == other || copy_id(one) == other || copy_id(other) == one
+}
+
+/// The ids of the clusters that have backups of format version 2. This lists all of their objects.
+pub async fn cluster_ids(storage: &RemoteStorage) -> Result<BTreeSet<String>, Error> {
+    let (dir, mut ids) = (
+        format!("{}{ROOT}v2/", storage.key_prefix()),
+        BTreeSet::new(),
+    );
+    let mut add = |object: ObjectInfo| {
+        let name = object.key.strip_prefix(&dir).unwrap_or_default();
+        ids.extend(name.split_once('/').map(|(id, _)| id.to_owned()));
+    };
+    storage.store().list(&dir, &mut add).await?;
+    Ok(ids)
+}
 
 /// The keys of one generation.
 #[derive(Clone, Debug)]

@@ -1,5 +1,6 @@
 //! An operator's mistakes with backups and restores, and the commands that list and remove generations.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -326,6 +327,84 @@ fn a_missing_last_object_of_a_log_is_a_loss() {
         "table-0 lacks the object with the offsets 0 to 9",
     );
     restored(&home, &["--dry-run", "--accept-loss"]);
+}
+
+#[test]
+fn a_missing_first_or_last_manifest_is_a_loss_unless_the_segment_was_not_needed() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, node) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    node.kill();
+    let mut manifests = Vec::from_iter(files(bucket.path()));
+    manifests.retain(|(path, _)| path.to_string_lossy().ends_with(".rsm-manifest"));
+    let (first, last) = (&manifests[0], manifests.last().unwrap());
+    let home = empty_node(bucket.path());
+    for ((path, bytes), offsets) in [(first, "offsets 0 to "), (last, " to 27, although")] {
+        fs::remove_file(path).unwrap();
+        refused(&home, &["--dry-run"], "Loss: tiered-0 has a gap");
+        refused(&home, &[], offsets);
+        restored(&home, &["--dry-run", "--accept-loss"]);
+        fs::write(path, bytes).unwrap();
+    }
+
+    // This upload was abandoned.
+    let abandoned = format!("{:020}-{}.log", 28, Uuid([9; 16]));
+    fs::write(last.0.with_file_name(abandoned), "records").unwrap();
+    assert!(!restored(&home, &["--dry-run"]).contains("tiered-0"));
+
+    // Retention was interrupted after the last backup.
+    fs::remove_file(&first.0).unwrap();
+    let expiring = empty_node(bucket.path()).with("log.retention.ms", "1");
+    assert!(!restored(&expiring, &["--dry-run"]).contains("tiered-0"));
+
+    // DeleteRecords has removed the whole segment after the last backup.
+    for extension in ["log", "indexes"] {
+        fs::remove_file(first.0.with_extension(extension)).unwrap();
+    }
+    let printed = restored(&home, &["--dry-run"]);
+    assert!(printed.contains("may have been deleted"), "{printed}");
+}
+
+#[test]
+fn a_read_only_copy_that_is_made_writable_is_noticed_and_deletes_nothing() {
+    let bucket = tempfile::tempdir().unwrap();
+    let (_home, original) = filled(bucket.path());
+    wait_for_backup(bucket.path());
+    let home = empty_node(bucket.path());
+    restored(&home, &["--read-only"]);
+    let copy = home.start();
+    let mut wire = Wire::connect(&copy.address);
+    write(&mut wire, "table", 30..35);
+    write(&mut Wire::connect(&original.address), "table", 30..40);
+    assert_eq!(
+        wire.alter_config(2, "tiered", "retention.ms", Some("1")).0,
+        0
+    );
+    let writable = "--alter --entity-type brokers --entity-default \
+                    --add-config remote.storage.read.only=false,remote.storage.deletion.enable=true";
+    run(&copy, "kafka-configs", writable);
+    for node in [&original, &copy] {
+        until("the doctor reports it", || {
+            let (_, printed) = milena(&["doctor", "--bootstrap-server", &node.address]);
+            printed.contains("copy was made writable").then_some(())
+        });
+    }
+    let target = empty_node(bucket.path());
+    let ids = wait_for_generations(&target, 2);
+    until("both histories are backed up", || {
+        let offsets = ids
+            .iter()
+            .map(|id| offsets_of_table(&target, &["--generation", id]));
+        (BTreeSet::from_iter(offsets) == [Some(35), Some(40)].into()).then_some(())
+    });
+    let id = Uuid([7; 16]).to_string();
+    let printed = restored(&target, &["--dry-run", "--cluster-id", &id]);
+    assert_eq!(
+        row(&printed, "tiered"),
+        Some(("remote segments".into(), 28, 2))
+    );
+    original.kill();
+    refused(&target, &["--cluster-id", &id], "is still writing");
 }
 
 #[test]

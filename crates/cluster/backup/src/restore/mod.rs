@@ -7,6 +7,7 @@ mod assignment;
 mod generations;
 mod liveness;
 mod logs;
+mod missing;
 mod offsets;
 mod ownership;
 mod plan;
@@ -36,6 +37,7 @@ pub use removal::remove;
 pub use takeover::Takeover;
 
 use crate::Error;
+use crate::layout::copy_id;
 
 /// What the operator has chosen.
 #[derive(Clone, Debug)]
@@ -96,15 +98,12 @@ impl Target {
         })
     }
 
-    /// A copy gets another id, so that its nodes can never join the original. Each run derives the same one.
+    /// A copy gets another id, so that its nodes can never join the original.
     pub fn cluster_id(&self, plan: &Plan) -> String {
         if !self.is_read_only {
             return plan.backup.cluster_id.clone();
         }
-        let seed = plan.backup.cluster_id.bytes().fold(0, |seed: u64, byte| {
-            Prng::new(seed ^ u64::from(byte)).next_u64()
-        });
-        Uuid::random(&mut Prng::new(seed)).to_string()
+        copy_id(&plan.backup.cluster_id)
     }
 }
 

@@ -7,9 +7,10 @@ use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition, Uuid};
 use milena_node_dirs::recovery::{EPOCH_STEP, Origin};
 use milena_records::Batch;
 use milena_tiered::catalog::{self, MetadataRecord};
-use milena_tiered::{RemoteStorage, SegmentMetadata};
+use milena_tiered::{RemoteStorage, SegmentMetadata, SegmentState};
 
 use super::Backup;
+use super::missing::RecordedSegment;
 use super::records::bounded_records;
 use crate::Error;
 use crate::blobs::Input;
@@ -23,6 +24,8 @@ const RECORDED_WITHIN_MS: i64 = 600_000;
 struct Uploads {
     ids: BTreeSet<Uuid>,
     first_offsets: BTreeMap<TopicIdPartition, Offset>,
+    /// The segments whose deletion is not recorded.
+    undeleted: BTreeMap<TopicIdPartition, BTreeMap<Uuid, RecordedSegment>>,
 }
 
 #[derive(Default)]
@@ -56,6 +59,7 @@ impl Ownership {
             if generation.id != *own && !is_upgrade {
                 let mut uploads = Uploads::default();
                 uploads.read(storage, other).await?;
+                uploads.undeleted.clear();
                 ownership.others.push((uploads, generation.started));
             }
         }
@@ -64,6 +68,17 @@ impl Ownership {
 
     pub fn is_recorded(&self, segment: &SegmentMetadata) -> bool {
         self.own.ids.contains(&segment.id.id)
+    }
+
+    /// The own finished uploads of a partition whose deletion is not recorded.
+    pub fn finished(&self, id: TopicIdPartition) -> Vec<RecordedSegment> {
+        let segments = self
+            .own
+            .undeleted
+            .get(&id)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        segments.filter(|it| it.is_finished).copied().collect()
     }
 
     /// Whether another history has uploaded a segment. One that is merely unknown was uploaded after the last backup.
@@ -113,14 +128,59 @@ impl Uploads {
             let batch = Batch::parse(batch.to_bytes()).map_err(|why| Error::corrupt(key, why))?;
             let values = bounded_records(catalog::TOPIC, &batch).flatten();
             for value in values.filter_map(|record| record.value) {
-                if let Ok(MetadataRecord::Add(segment)) = MetadataRecord::decode(&value) {
-                    let first = self.first_offsets.entry(segment.id.partition);
-                    let first = first.or_insert(segment.start_offset);
-                    *first = segment.start_offset.min(*first);
-                    self.ids.insert(segment.id.id);
+                if let Ok(record) = MetadataRecord::decode(&value) {
+                    self.replay(&record);
                 }
             }
         }
         Ok(())
+    }
+
+    fn replay(&mut self, record: &MetadataRecord) {
+        let undeleted = self.undeleted.entry(record.partition()).or_default();
+        match record {
+            MetadataRecord::Add(segment) => {
+                let first = self.first_offsets.entry(segment.id.partition);
+                let first = first.or_insert(segment.start_offset);
+                *first = segment.start_offset.min(*first);
+                // A producer's retry can repeat the record after later ones.
+                if self.ids.insert(segment.id.id) {
+                    undeleted.insert(segment.id.id, RecordedSegment::of(segment));
+                }
+            }
+            MetadataRecord::Update(update) => match update.state {
+                SegmentState::CopyStarted => {}
+                SegmentState::CopyFinished => {
+                    let segment = undeleted.entry(update.id.id);
+                    segment.and_modify(|it| it.is_finished = true);
+                }
+                SegmentState::DeleteStarted | SegmentState::DeleteFinished => {
+                    undeleted.remove(&update.id.id);
+                }
+            },
+            MetadataRecord::PartitionDeleted { .. } => undeleted.clear(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::segments::tests::segment;
+    use super::*;
+
+    #[test]
+    fn a_segment_is_expected_only_between_its_finished_upload_and_its_deletion() {
+        let (segment, mut ownership) = (segment(0, 9, 1), Ownership::default());
+        for (state, count) in [
+            (SegmentState::CopyStarted, 0),
+            (SegmentState::CopyFinished, 1),
+            (SegmentState::CopyStarted, 1),
+            (SegmentState::DeleteStarted, 0),
+            (SegmentState::CopyFinished, 0),
+        ] {
+            let record = MetadataRecord::transition(&segment, state, segment.broker, Timestamp(0));
+            ownership.own.replay(&record);
+            assert_eq!(ownership.finished(segment.id.partition).len(), count);
+        }
     }
 }

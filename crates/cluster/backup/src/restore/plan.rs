@@ -5,16 +5,18 @@ use std::fmt::Display;
 
 use futures_util::future::try_join_all;
 use milena_base::{Epoch, Offset, Timestamp, TopicIdPartition};
+use milena_config::NodeConfig;
 use milena_log::RemoteState;
 use milena_metadata::{ConfigResource, Image};
 use milena_tiered::{RemoteStorage, SegmentMetadata, catalog};
 
+use super::missing::{RetentionBounds, with_cluster_configs};
 use super::offsets::{DroppedOffsets, StoredOffsets};
 use super::ownership::Ownership;
 use super::segments::Tiered;
 use super::{Backup, liveness, refuse};
 use crate::blobs::{self, Input, Position};
-use crate::layout::{Layout, Piece, VERSION_1, chain_with_gaps, list};
+use crate::layout::{Layout, Piece, VERSION_1, are_related, chain_with_gaps, list};
 use crate::{Error, GROUP_OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
 /// The number of tiered partitions that are read at a time. Each takes several requests, one after the other.
@@ -36,7 +38,7 @@ pub struct Plan {
     pub partitions: BTreeMap<TopicIdPartition, PartitionPlan>,
     pub findings: Findings,
     pub dropped_offsets: BTreeSet<DroppedOffsets>,
-    /// All generations of the cluster.
+    /// All generations of the cluster, and of its copies or its original.
     pub(super) backups: Vec<Backup>,
 }
 
@@ -84,18 +86,19 @@ pub struct PartitionPlan {
 }
 
 impl Plan {
-    /// `backup` is one of `backups`.
+    /// `backup` is one of `backups`. `config` supplies the default retention.
     pub async fn read(
         storage: &RemoteStorage,
         backups: &[Backup],
         backup: &Backup,
+        config: &NodeConfig,
     ) -> Result<Plan, Error> {
         let Some(image) = backup.image.clone() else {
             let first = backup.warnings.first().map_or("", String::as_str);
             return refuse(format!("no metadata backup can be read. {first}"));
         };
         let mut backups = backups.to_vec();
-        backups.retain(|other| other.cluster_id == backup.cluster_id);
+        backups.retain(|other| are_related(&other.cluster_id, &backup.cluster_id));
         let mut plan = Plan {
             backup: backup.clone(),
             image,
@@ -105,7 +108,7 @@ impl Plan {
             backups,
         };
         plan.findings.warnings.clone_from(&backup.warnings);
-        plan.add_partitions(storage).await?;
+        plan.add_partitions(storage, config).await?;
         plan.dropped_offsets = plan.read_dropped_offsets(storage).await?;
         let segments = plan.partitions.values().flat_map(|it| &it.segments);
         let last_upload = segments.map(|segment| segment.event_timestamp).max();
@@ -153,12 +156,16 @@ impl Plan {
         Ok((latest, ends))
     }
 
-    async fn add_partitions(&mut self, storage: &RemoteStorage) -> Result<(), Error> {
+    async fn add_partitions(
+        &mut self,
+        storage: &RemoteStorage,
+        config: &NodeConfig,
+    ) -> Result<(), Error> {
         let (positions, ends) = self.positions(storage).await?;
         let (image, layout) = (self.image.clone(), self.backup.layout.clone());
         let mut pieces = layout.pieces(storage, &layout.logs_dir()).await?;
         self.find_missing_ends(&pieces, &positions, &ends);
-        let mut tiered = self.tiered_partitions(storage, &positions).await?;
+        let mut tiered = self.tiered_partitions(storage, &positions, config).await?;
         for topic in image.topics.iter() {
             for (index, partition) in &topic.partitions {
                 let id = TopicIdPartition::new(topic.id, *index);
@@ -221,10 +228,14 @@ impl Plan {
         &mut self,
         storage: &RemoteStorage,
         positions: &Positions,
+        config: &NodeConfig,
     ) -> Result<BTreeMap<TopicIdPartition, PartitionPlan>, Error> {
+        let config = with_cluster_configs(config, &self.image);
+        let now = storage.runtime().now().wall;
         let (mut partitions, mut plans) = (Vec::new(), BTreeMap::new());
         for topic in self.image.topics.iter() {
             if self.image.configs.is_tiered(&topic.name) {
+                let retention = RetentionBounds::of(&self.image, &topic.name, &config, now);
                 partitions.extend(topic.partitions.iter().map(|(index, partition)| {
                     let id = TopicIdPartition::new(topic.id, *index);
                     Tiered {
@@ -232,6 +243,7 @@ impl Plan {
                         id,
                         epoch: Epoch(partition.leader_epoch),
                         log_start: positions.get(&id).map_or(Offset::ZERO, |it| it.1.log_start),
+                        retention,
                     }
                 }));
             }

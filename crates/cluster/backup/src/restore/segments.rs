@@ -7,6 +7,7 @@ use milena_log::checkpoint::parse_epochs;
 use milena_log::{LeaderEpochs, RemoteState};
 use milena_tiered::{IndexKind, RemoteStorage, SegmentMetadata};
 
+use super::missing::{Comparison, RetentionBounds};
 use super::ownership::Ownership;
 use super::plan::Findings;
 use super::{PartitionPlan, Source};
@@ -19,6 +20,7 @@ pub(super) struct Tiered<'a> {
     pub id: TopicIdPartition,
     pub epoch: Epoch,
     pub log_start: Offset,
+    pub retention: RetentionBounds,
 }
 
 impl Tiered<'_> {
@@ -38,6 +40,14 @@ impl Tiered<'_> {
         let listed = listing.segments.len();
         let mut segments = self.without_foreign(listing.segments, ownership);
         findings.foreign_segments = listed - segments.len();
+        let comparison = Comparison {
+            name: format!("{}-{}", self.topic, self.id.partition),
+            recorded: ownership.finished(self.id),
+            stored_ids: &listing.stored_ids,
+            stored_bytes: segments.iter().map(|it| u64::from(it.size)).sum(),
+            log_start: self.log_start,
+            retention: self.retention,
+        };
         // The log is the history of the latest leader's last segment. Others may be left from unclean elections.
         segments.sort_by_key(|segment| (last_epoch(segment), segment.end_offset));
         while let Some(last) = segments.last() {
@@ -47,13 +57,20 @@ impl Tiered<'_> {
                     plan.end = state.end;
                     plan.start = contiguous_start(&segments, &epochs, state.end);
                     plan.remote_state = Some(state);
-                    findings.losses.extend(self.gap(&segments, &epochs, &plan));
+                    match self.gap(&segments, &epochs, &plan) {
+                        Some(gap) => findings.losses.push(gap),
+                        None => comparison.check_start(plan.start, &epochs, &mut findings),
+                    }
                     break;
                 }
                 Err(error) if error.is_damage() => findings.skip_segment(&error),
                 Err(error) => return Err(error),
             }
             segments.pop();
+        }
+        match segments.last() {
+            Some(last) => comparison.check_end(last, &mut findings),
+            None => comparison.check_empty(&mut findings),
         }
         // The restored cluster deletes every recorded segment below its log start. That takes proof that the original
         // had expired the segment, so one that merely precedes a gap is not recorded and stays in the bucket.
@@ -114,7 +131,7 @@ impl Tiered<'_> {
     }
 }
 
-fn last_epoch(segment: &SegmentMetadata) -> Epoch {
+pub(super) fn last_epoch(segment: &SegmentMetadata) -> Epoch {
     segment
         .epochs
         .last()
@@ -166,14 +183,14 @@ fn contiguous_start(segments: &[SegmentMetadata], epochs: &LeaderEpochs, end: Of
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use milena_base::{BrokerId, Timestamp, Uuid};
     use milena_log::EpochEntry;
     use milena_tiered::{SegmentId, SegmentState};
 
     use super::*;
 
-    fn segment(start: i64, end: i64, epoch: i32) -> SegmentMetadata {
+    pub fn segment(start: i64, end: i64, epoch: i32) -> SegmentMetadata {
         let partition = TopicIdPartition {
             topic_id: Uuid::ONE,
             partition: 0,

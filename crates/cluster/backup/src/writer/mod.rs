@@ -38,6 +38,9 @@ pub trait Host: Send + Sync {
     /// The current settings, or `None` while backups are disabled.
     fn settings(&self) -> Option<Settings>;
 
+    /// Whether the store is configured as read-only, which also disables backups.
+    fn is_read_only(&self) -> bool;
+
     /// The metadata, if it has the registration of this process.
     fn image(&self) -> Option<Arc<Image>>;
 

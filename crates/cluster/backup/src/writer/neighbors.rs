@@ -1,4 +1,4 @@
-//! The other generations of this cluster id.
+//! The other generations of this cluster id, and those of its copies or its original.
 
 use milena_base::{Plant, Timestamp, planted};
 use milena_metadata::Image;
@@ -7,7 +7,7 @@ use milena_tiered::RemoteStorage;
 
 use crate::Error;
 use crate::blobs::{self, Heartbeat};
-use crate::layout::{Layout, VERSION_1, list};
+use crate::layout::{Layout, VERSION_1, cluster_ids, copy_id, list};
 use crate::proof::OwnSignal;
 
 /// When a cluster begins a generation, its brokers write heartbeats of the previous one for at most this long.
@@ -64,15 +64,62 @@ impl Neighbors<'_> {
     pub async fn others(&self, own: &Generation) -> Result<Vec<Generation>, Error> {
         let layout = self.layout(&own.id);
         let dir = layout.generations_dir();
-        let objects = list(self.storage, &dir).await?;
-        let names = objects.iter().filter_map(|it| it.key.strip_prefix(&dir));
-        let mut others: Vec<_> = names.filter_map(Generation::parse).collect();
+        let mut others = self.announced(&dir).await?;
         if !others.contains(own) {
             let (signal, key) = (OwnSignal::of(&layout), format!("{dir}{own}"));
             signal.write(self.storage, &key, "\n".into()).await?;
         }
         others.retain(|other| other.id != own.id);
         Ok(others)
+    }
+
+    async fn announced(&self, dir: &str) -> Result<Vec<Generation>, Error> {
+        let objects = list(self.storage, dir).await?;
+        let names = objects.iter().filter_map(|it| it.key.strip_prefix(dir));
+        Ok(names.filter_map(Generation::parse).collect())
+    }
+
+    /// The id of this cluster's read-only copies, and that of its original if it is such a copy itself.
+    pub async fn related_ids(&self) -> Result<Vec<String>, Error> {
+        let mut ids = Vec::from_iter(cluster_ids(self.storage).await?);
+        ids.retain(|id| copy_id(id) == self.cluster_id);
+        ids.push(copy_id(self.cluster_id));
+        Ok(ids)
+    }
+
+    /// Like [`Neighbors::second_writer`], for the clusters of [`Neighbors::related_ids`]. A copy has a generation in the
+    /// store only if it was made writable.
+    pub async fn related_writer(
+        &self,
+        own: &Generation,
+        ids: &[String],
+    ) -> Result<Option<String>, Error> {
+        for id in ids {
+            let layout = |generation| Layout::new(self.storage, id, generation);
+            let others = self.announced(&layout(&own.id).generations_dir()).await?;
+            for other in &others {
+                if other.is_child_of(&own.id)
+                    || self.is_running(&layout(&other.id), own.started).await?
+                {
+                    return Ok(Some(format!(
+                        "a read-only copy was made writable, so cluster {id} uses the same remote segments in \
+                         generation {}",
+                        other.id
+                    )));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a generation has a recent heartbeat that is later than `since`.
+    async fn is_running(&self, layout: &Layout, since: Timestamp) -> Result<bool, Error> {
+        let is_recent = |heartbeat: &Heartbeat| {
+            let silence_ms_max = 3 * heartbeat.period.as_millis() as i64 + CHANGEOVER_MS;
+            heartbeat.time > since && self.now().0.saturating_sub(heartbeat.time.0) < silence_ms_max
+        };
+        let heartbeats = Heartbeat::all(self.storage, layout).await?;
+        Ok(heartbeats.iter().flatten().any(is_recent))
     }
 
     pub async fn has_version_1(&self) -> Result<bool, Error> {
@@ -95,14 +142,9 @@ impl Neighbors<'_> {
                 child.origin.name()
             )));
         }
+        let since = Timestamp(own.started.0.saturating_add(CHANGEOVER_MS));
         for other in others {
-            let is_recent = |heartbeat: &Heartbeat| {
-                let silence_ms_max = 3 * heartbeat.period.as_millis() as i64 + CHANGEOVER_MS;
-                heartbeat.time.0 > own.started.0.saturating_add(CHANGEOVER_MS)
-                    && self.now().0.saturating_sub(heartbeat.time.0) < silence_ms_max
-            };
-            let heartbeats = Heartbeat::all(self.storage, &self.layout(&other.id)).await?;
-            if heartbeats.iter().flatten().any(is_recent) {
+            if self.is_running(&self.layout(&other.id), since).await? {
                 let id = &other.id;
                 return Ok(Some(format!(
                     "another cluster with this cluster's id is writing generation {id}"

@@ -48,6 +48,8 @@ struct Term {
     last_watch: Option<Instant>,
     /// Whether a look for a second writer has succeeded.
     is_watched: bool,
+    /// The other cluster ids that can share the remote segments. They are looked up once.
+    related_ids: Vec<String>,
     second_writer: Option<String>,
     complete_at: Option<Timestamp>,
 }
@@ -68,7 +70,7 @@ pub(super) fn run<H: Host>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
         identity.node,
     );
     // A copy must not delete its original's segments before it has noticed the original.
-    if claims.exist() {
+    if claims.exist() || writer.host.settings().is_some() || writer.host.is_read_only() {
         writer.suspend_deletions(Some(UNCHECKED));
     }
     let mut schedule = Schedule {
@@ -105,9 +107,12 @@ impl<H: Host> Schedule<H> {
         let Some(image) = self.writer.host.image() else {
             return;
         };
+        let is_read_only = self.writer.host.is_read_only();
         let Some(settings) = self.writer.host.settings() else {
             (self.term, self.enabled_at) = (Term::default(), None);
-            self.writer.suspend_deletions(None);
+            // A copy can be made writable between two ticks, and must then look for its original before it deletes.
+            let reason = is_read_only.then_some(UNCHECKED);
+            self.writer.suspend_deletions(reason);
             return self.writer.host.publish(None);
         };
         let generation = Generation::of(&image);
@@ -255,9 +260,19 @@ impl<H: Host> Schedule<H> {
             self.split(own, rank);
             return Ok(());
         }
+        if self.term.related_ids.is_empty() {
+            self.term.related_ids = self.neighbors().related_ids().await?;
+        }
         let neighbors = self.neighbors();
         let others = neighbors.others(own).await?;
-        let second_writer = neighbors.second_writer(own, &others).await?;
+        let second_writer = match neighbors.second_writer(own, &others).await? {
+            None => {
+                neighbors
+                    .related_writer(own, &self.term.related_ids)
+                    .await?
+            }
+            found => found,
+        };
         if !self.term.is_watched {
             let mut ids = Vec::from_iter(others.iter().map(|other| other.id.as_str()));
             ids.extend(neighbors.has_version_1().await?.then_some(VERSION_1));

@@ -7,7 +7,9 @@ use milena_backup::Error;
 use milena_backup::writer::{self, Host, Identity, LedPartition, Settings, Status};
 use milena_base::TopicIdPartition;
 use milena_metadata::{ConfigResource, Image};
-use milena_node_dirs::recovery::{GENERATION, Generation, Origin, REMOTE_DELETION};
+use milena_node_dirs::recovery::{
+    GENERATION, Generation, Origin, REMOTE_DELETION, REMOTE_READ_ONLY,
+};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::RemoteStorage;
@@ -55,10 +57,15 @@ impl Host for ThisBroker {
         let layers = self.broker.view.layers();
         let config = layers.current();
         let interval = u64::try_from(config.long(BACKUP_INTERVAL)).ok()?;
-        (!config.boolean("remote.storage.read.only")).then(|| Settings {
+        (!config.boolean(REMOTE_READ_ONLY)).then(|| Settings {
             interval: Duration::from_millis(interval),
             may_delete: config.boolean(REMOTE_DELETION),
         })
+    }
+
+    fn is_read_only(&self) -> bool {
+        let layers = self.broker.view.layers();
+        layers.current().boolean(REMOTE_READ_ONLY)
     }
 
     fn image(&self) -> Option<Arc<Image>> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use milena_base::TopicIdPartition;
+use milena_base::{TopicIdPartition, Uuid};
 
 use super::{Invalid, invalid};
 use crate::SegmentMetadata;
@@ -41,6 +41,13 @@ impl ObjectKeys {
             return invalid("the custom metadata of its segment names another segment");
         }
         Ok(ObjectKeys(format!("{prefix}{path}")))
+    }
+
+    /// The id of the segment that an object belongs to.
+    pub fn segment_id(key: &str) -> Option<Uuid> {
+        let (_, name) = key.rsplit_once('/')?;
+        let (_, id) = name.split_once('.')?.0.split_once('-')?;
+        id.parse().ok()
     }
 
     pub fn log(&self) -> String {

@@ -87,6 +87,8 @@ pub struct Listing {
     pub segments: Vec<SegmentMetadata>,
     /// One error for each manifest that is corrupt or whose other objects are missing or too short.
     pub damaged: Vec<RemoteError>,
+    /// The ids of all segments that have an object, with or without a manifest.
+    pub stored_ids: std::collections::BTreeSet<milena_base::Uuid>,
 }
 
 /// The use of the cache.
@@ -291,6 +293,8 @@ impl RemoteStorage {
         let reads: Vec<_> = keys.map(|key| self.listed_segment(key, &size_of)).collect();
         let mut reads = stream::iter(reads).buffered(LISTING_DOWNLOADS);
         let mut listing = Listing::default();
+        let ids = sizes.keys().filter_map(|key| ObjectKeys::segment_id(key));
+        listing.stored_ids.extend(ids);
         while let Some(result) = reads.next().await {
             match result {
                 Ok(segment) => listing.segments.push(segment),

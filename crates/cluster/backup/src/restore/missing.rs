@@ -1,0 +1,255 @@
+//! Finds the missing first and last segments of a log. The bucket alone cannot show them, because an abandoned upload
+//! and an interrupted deletion also leave objects without a manifest. So a segment counts only if the backup records its
+//! upload as finished, and records no deletion.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use milena_base::{Epoch, Offset, Timestamp, Uuid};
+use milena_config::{Layers, NodeConfig, TopicSettings};
+use milena_log::LeaderEpochs;
+use milena_metadata::{ConfigResource, Image};
+use milena_tiered::SegmentMetadata;
+use milena_tiered::plan::Retention;
+
+use super::plan::Findings;
+use super::segments::last_epoch;
+
+/// The size of the records that are not uploaded yet is unknown. This many segments allow for it.
+const LOCAL_SEGMENTS: u64 = 2;
+
+/// A segment according to the backup of `__remote_log_metadata`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordedSegment {
+    id: Uuid,
+    start: Offset,
+    /// The last offset, inclusive.
+    end: Offset,
+    last_epoch: Epoch,
+    /// The time from which retention counts at the earliest.
+    time: Timestamp,
+    pub is_finished: bool,
+}
+
+impl RecordedSegment {
+    pub fn of(segment: &SegmentMetadata) -> RecordedSegment {
+        let time = match segment.max_timestamp {
+            Timestamp::NONE => segment.event_timestamp,
+            newest => newest.min(segment.event_timestamp),
+        };
+        RecordedSegment {
+            id: segment.id.id,
+            start: segment.start_offset,
+            end: segment.end_offset,
+            last_epoch: last_epoch(segment),
+            time,
+            is_finished: false,
+        }
+    }
+}
+
+/// What retention can have deleted since the last backup.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RetentionBounds {
+    /// Segments up to this time have expired.
+    expired_until: Option<Timestamp>,
+    /// A log with this many bytes in remote storage may have exceeded `retention.bytes`.
+    full_bytes_min: Option<u64>,
+}
+
+impl RetentionBounds {
+    pub fn of(image: &Image, topic: &str, config: &NodeConfig, now: Timestamp) -> RetentionBounds {
+        let own = configs(image, &ConfigResource::topic(topic));
+        let (settings, _) = TopicSettings::resolve_lenient(config, &own);
+        let Retention { ms, bytes } = Retention::of(&settings);
+        let local_bytes = LOCAL_SEGMENTS * settings.segment_size().max(0) as u64;
+        RetentionBounds {
+            expired_until: ms.map(|ms| Timestamp(now.0.saturating_sub(ms))),
+            full_bytes_min: bytes.map(|bytes| bytes.saturating_sub(local_bytes)),
+        }
+    }
+
+    fn has_expired(self, segment: &RecordedSegment) -> bool {
+        self.expired_until.is_some_and(|it| segment.time <= it)
+    }
+}
+
+/// The new node's configuration with the backup's cluster-wide configs. The original brokers' files are not known.
+pub(super) fn with_cluster_configs(config: &NodeConfig, image: &Image) -> NodeConfig {
+    let cluster = configs(image, &ConfigResource::default_broker());
+    let (layers, _) = Layers::new(config.clone()).with_dynamic(&cluster, &BTreeMap::new());
+    layers.current().clone()
+}
+
+fn configs(image: &Image, resource: &ConfigResource) -> BTreeMap<String, String> {
+    let values = image.configs.get(resource);
+    let pairs = values.iter().map(|(k, v)| (k.to_string(), v.to_string()));
+    pairs.collect()
+}
+
+/// A partition's recorded segments, and what the bucket has of them.
+pub(super) struct Comparison<'a> {
+    /// `TOPIC-PARTITION`.
+    pub name: String,
+    /// The finished uploads without a recorded deletion.
+    pub recorded: Vec<RecordedSegment>,
+    /// The segments that have at least one object.
+    pub stored_ids: &'a BTreeSet<Uuid>,
+    /// The size of the intact segments.
+    pub stored_bytes: u64,
+    pub log_start: Offset,
+    pub retention: RetentionBounds,
+}
+
+impl Comparison<'_> {
+    /// Reports the segments before `start`, where the restored log begins.
+    pub fn check_start(&self, start: Offset, epochs: &LeaderEpochs, findings: &mut Findings) {
+        // If the last segment's epochs do not cover an offset, that offset was deleted before its upload.
+        if start > self.log_start && epochs.epoch_for(start - 1).is_some() {
+            let missing = self.unexpired(|it| {
+                it.start < start && epochs.epoch_for(it.end) == Some(it.last_epoch)
+            });
+            self.report_first(&missing, start - 1, findings);
+        }
+    }
+
+    /// Reports the segments of a log that has no intact one.
+    pub fn check_empty(&self, findings: &mut Findings) {
+        self.report_first(&self.unexpired(|_| true), Offset::MAX, findings);
+    }
+
+    /// Reports the segments after the last intact one. Deletions proceed from the start, so they cannot explain these.
+    pub fn check_end(&self, last: &SegmentMetadata, findings: &mut Findings) {
+        // A later offset in an earlier epoch was truncated by an unclean election.
+        let missing =
+            self.unexpired(|it| it.end > last.end_offset && it.last_epoch >= last_epoch(last));
+        if let Some(end) = missing.iter().map(|it| it.end).max() {
+            let first = self.log_start.max(last.end_offset + 1);
+            findings.losses.push(self.describe_loss(first, end));
+        }
+    }
+
+    /// The matching segments that the log should still have, in ascending order.
+    fn unexpired(&self, matches: impl Fn(&RecordedSegment) -> bool) -> Vec<&RecordedSegment> {
+        let mut segments = Vec::from_iter(&self.recorded);
+        segments.retain(|it| it.end >= self.log_start && matches(it));
+        segments.sort_by_key(|it| it.start);
+        // Retention stops at the first segment that has not expired.
+        let kept = segments.into_iter();
+        kept.skip_while(|it| self.retention.has_expired(it))
+            .collect()
+    }
+
+    /// A deletion after the last backup is not recorded. It has removed all objects of the first segment, unless it was
+    /// interrupted just there.
+    fn report_first(&self, missing: &[&RecordedSegment], bound: Offset, findings: &mut Findings) {
+        let Some((oldest, end)) = missing.first().zip(missing.iter().map(|it| it.end).max()) else {
+            return;
+        };
+        let (first, last) = (oldest.start.max(self.log_start), end.min(bound));
+        let full_bytes_min = self.retention.full_bytes_min;
+        let may_be_full = full_bytes_min.is_some_and(|bytes| self.stored_bytes >= bytes);
+        if self.stored_ids.contains(&oldest.id) && !may_be_full {
+            findings.losses.push(self.describe_loss(first, last));
+        } else {
+            findings.warnings.push(format!(
+                "No intact segment holds the offsets {first} to {last} of {}. They may have been deleted after the \
+                 last backup.",
+                self.name
+            ));
+        }
+    }
+
+    fn describe_loss(&self, first: Offset, last: Offset) -> String {
+        format!(
+            "{} has a gap: no intact segment holds the offsets {first} to {last}, although their upload had finished.",
+            self.name
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::segments::tests::segment;
+    use super::*;
+
+    /// Segment `n` has the id `n`, the offsets `10n` to `10n + 9`, the time `n` and the epoch 1.
+    fn compare(
+        stored: &[u8],
+        adjust: impl FnOnce(&mut Comparison),
+        check: impl FnOnce(&Comparison, &mut Findings),
+    ) -> (Vec<String>, usize) {
+        let recorded = |n: u8| RecordedSegment {
+            id: Uuid([n; 16]),
+            time: Timestamp(n.into()),
+            ..RecordedSegment::of(&segment(10 * i64::from(n), 10 * i64::from(n) + 9, 1))
+        };
+        let mut comparison = Comparison {
+            name: "t-0".into(),
+            recorded: (0..4).map(recorded).collect(),
+            stored_ids: &stored.iter().map(|n| Uuid([*n; 16])).collect(),
+            stored_bytes: 100,
+            log_start: Offset::ZERO,
+            retention: RetentionBounds::default(),
+        };
+        adjust(&mut comparison);
+        let mut findings = Findings::default();
+        check(&comparison, &mut findings);
+        let offsets = |loss: &String| {
+            let (_, rest) = loss.split_once("offsets ")?;
+            Some(rest.split_once(',')?.0.to_owned())
+        };
+        (
+            findings.losses.iter().filter_map(offsets).collect(),
+            findings.warnings.len(),
+        )
+    }
+
+    fn loss(offsets: &str) -> (Vec<String>, usize) {
+        (vec![offsets.into()], 0)
+    }
+
+    const NOTHING: (Vec<String>, usize) = (Vec::new(), 0);
+    const WARNING: (Vec<String>, usize) = (Vec::new(), 1);
+
+    /// The restored log starts at offset 20, and its epochs at `epoch_start`.
+    fn start(epoch_start: i64) -> impl FnOnce(&Comparison, &mut Findings) {
+        let mut epochs = LeaderEpochs::default();
+        epochs.assign(Epoch(1), Offset(epoch_start));
+        move |it, findings| it.check_start(Offset(20), &epochs, findings)
+    }
+
+    #[test]
+    fn missing_first_segments_are_a_loss_unless_a_deletion_explains_them() {
+        let expire = |n| move |it: &mut Comparison| it.retention.expired_until = Some(Timestamp(n));
+        let limit = |n| move |it: &mut Comparison| it.retention.full_bytes_min = Some(n);
+        let delete = |n| move |it: &mut Comparison| it.log_start = Offset(n);
+        assert_eq!(compare(&[0, 1], |_| {}, start(0)), loss("0 to 19"));
+        assert_eq!(compare(&[1], |_| {}, start(0)), WARNING);
+        assert_eq!(compare(&[1], expire(0), start(0)), loss("10 to 19"));
+        assert_eq!(compare(&[1], expire(1), start(0)), NOTHING);
+        assert_eq!(compare(&[0, 1], limit(100), start(0)), WARNING);
+        assert_eq!(compare(&[0, 1], limit(101), start(0)), loss("0 to 19"));
+        assert_eq!(compare(&[1], delete(15), start(0)), loss("15 to 19"));
+        assert_eq!(compare(&[1], delete(20), start(0)), NOTHING);
+        assert_eq!(compare(&[0, 1], |_| {}, start(20)), NOTHING);
+    }
+
+    #[test]
+    fn a_log_without_an_intact_segment_is_a_loss_only_if_objects_remain() {
+        let empty = |it: &Comparison, findings: &mut Findings| it.check_empty(findings);
+        assert_eq!(compare(&[0], |_| {}, empty), loss("0 to 39"));
+        assert_eq!(compare(&[], |_| {}, empty), WARNING);
+    }
+
+    #[test]
+    fn missing_last_segments_are_a_loss_unless_they_were_truncated() {
+        let end = |end, epoch| {
+            move |it: &Comparison, findings: &mut Findings| {
+                it.check_end(&segment(10, end, epoch), findings)
+            }
+        };
+        assert_eq!(compare(&[], |_| {}, end(19, 1)), loss("20 to 39"));
+        assert_eq!(compare(&[], |_| {}, end(19, 2)), NOTHING);
+        assert_eq!(compare(&[], |_| {}, end(39, 1)), NOTHING);
+    }
+}
