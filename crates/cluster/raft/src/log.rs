@@ -218,4 +218,8 @@ pub trait ReplicatedLog: Send + fmt::Debug {
 
     /// Makes a downloaded snapshot durable and complete.
     fn freeze_downloaded(&mut self, id: SnapshotId) -> Result<(), Fault>;
+
+    /// Records durably that a recovered log must not replace this one, so that the node does not start with it again.
+    /// Returns the error with which the node stops.
+    fn stop_for_recovery(&mut self) -> Fault;
 }

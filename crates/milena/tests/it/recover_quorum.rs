@@ -227,10 +227,22 @@ fn a_broker_that_kept_running_stops_instead_of_following_older_metadata() {
     let (succeeded, printed) = recover(&controller, &["--confirm", &cluster_id()]);
     assert!(!succeeded && printed.contains("broker 2 at"), "{printed}");
     succeed(&controller, &["--confirm", &cluster_id(), "--skip-probe"]);
-    let _recovered = controller.start();
+    let recovered = controller.start();
     assert!(!node.ended_well());
     broker.wait_for_log("recovered while this broker was running");
+    for _ in 0..2 {
+        let printed = broker.refusal();
+        assert!(printed.contains("Brokers that kept running"), "{printed}");
+    }
     assert!(broker.data().join("late-0").exists());
+
+    // The broker's log is recovered instead, as the manual describes.
+    recovered.kill();
+    fs::remove_dir_all(controller.data().join(LOG)).unwrap();
+    copy(&broker.data().join(LOG), &controller.data().join(LOG));
+    install_snapshot(&broker, &recover_confirmed(&controller));
+    let _controller = controller.start();
+    assert_eq!(write(&broker.start(), "late"), 1);
 }
 
 #[test]

@@ -6,6 +6,7 @@
 //! closed segment is synced before more than the first batches of the next one are written.
 
 mod bootstrap;
+mod recovery_stop;
 mod snapshots;
 mod users;
 
@@ -27,6 +28,8 @@ use milena_raft::{
 use milena_records::ValidBatch;
 
 pub use bootstrap::{BOOTSTRAP_FILE, bootstrap_records};
+pub(crate) use recovery_stop::clear_recovery_stop;
+pub use recovery_stop::{RECOVERY_STOP_FILE, check_recovery_stop};
 pub(crate) use snapshots::complete_snapshot;
 pub use snapshots::remove_part;
 pub use snapshots::{SnapshotWriter, snapshot_file_name};
@@ -371,5 +374,9 @@ impl ReplicatedLog for MetadataLog {
 
     fn freeze_downloaded(&mut self, id: SnapshotId) -> Result<(), Fault> {
         self.snapshots.freeze_downloaded(id)
+    }
+
+    fn stop_for_recovery(&mut self) -> Fault {
+        recovery_stop::record(&*self.disk, &self.dir)
     }
 }

@@ -26,7 +26,8 @@ use milena_raft::{
 
 use crate::format::{Ensemble, verify};
 use crate::metadata_log::{
-    SnapshotWriter, at, metadata_partition_dir, read_quorum_state, snapshot_file_name,
+    SnapshotWriter, at, clear_recovery_stop, metadata_partition_dir, read_quorum_state,
+    snapshot_file_name,
 };
 
 pub use advance::{EPOCH_STEP, REMOTE_DELETION, REMOTE_READ_ONLY, StoreAccess};
@@ -37,7 +38,7 @@ pub use restore::RestoredQuorum;
 
 const COPY_BYTES: u64 = 1 << 20;
 
-/// Why a recovery was not done. The node's metadata is unchanged, unless the last sync of the directory failed.
+/// Why a recovery was not done. The node's metadata is unchanged, unless a step after the rename failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// The operator has to change something first.
@@ -172,7 +173,9 @@ impl Recovery {
         // A log directory may only contain partitions, so the copy lies inside the metadata partition.
         let copy = self.dir.join(format!("before-recovery-{}", now.0));
         copy_files(&*self.disk, &self.dir, &copy).map_err(|error| at(&copy, error))?;
-        let snapshot = write_snapshot(self.disk, &self.dir, id, voters.as_ref(), records, now)?;
+        let disk = self.disk.clone();
+        let snapshot = write_snapshot(disk, &self.dir, id, voters.as_ref(), records, now)?;
+        clear_recovery_stop(&*self.disk, &self.dir)?;
         Ok(Recovered {
             snapshot,
             copy,

@@ -8,7 +8,7 @@ use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_metadata::{ConfigResource, Image};
 use milena_node_dirs::format::{InitialControllers, format};
-use milena_node_dirs::metadata_log::bootstrap_records;
+use milena_node_dirs::metadata_log::{RECOVERY_STOP_FILE, bootstrap_records, check_recovery_stop};
 use milena_node_dirs::recovery::{
     EPOCH_STEP, GENERATION, Generation, LogList, Origin, REMOTE_DELETION, REMOTE_READ_ONLY,
     Recovered, Recovery, RecoveryError, StoppedBroker,
@@ -114,6 +114,28 @@ fn a_power_cut_at_any_point_keeps_the_old_files_and_allows_another_attempt() {
         assert!(replica.active.unwrap().0 > EPOCH_STEP, "{point}");
     }
     assert!((10..199).contains(&crashes), "{crashes}");
+}
+
+#[test]
+fn the_stop_of_a_broker_ends_only_when_its_log_is_recovered() {
+    let (original, dir) = (stopped_controller(), Path::new(PARTITION));
+    milena_disk::replace(&original, &dir.join(RECOVERY_STOP_FILE), b"").unwrap();
+    for point in 1..200 {
+        let sim = original.fork(point);
+        sim.crash_at(point);
+        let is_complete = recover(&sim, 5).is_ok();
+        sim.power_cut();
+        let is_stopped = check_recovery_stop(&sim, dir).is_err();
+        let log = Recovery::inspect(shared(&sim), &config("")).unwrap();
+        assert!(
+            is_stopped || log.contents.end.epoch.0 > EPOCH_STEP,
+            "{point}"
+        );
+        if is_complete {
+            return assert!(!is_stopped);
+        }
+    }
+    panic!("the recovery never completed");
 }
 
 #[test]

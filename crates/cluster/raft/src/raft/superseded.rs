@@ -43,7 +43,7 @@ impl Raft {
 
     /// Fails if this broker kept running during a recovery from a log that lacks records that it has applied. It would
     /// set logs aside and change leaders while clients write. Its own log stays, and may be the best one to recover.
-    pub(super) fn check_recovery_is_current(&self, id: SnapshotId) -> Result<(), Fault> {
+    pub(super) fn check_recovery_is_current(&mut self, id: SnapshotId) -> Result<(), Fault> {
         let applied = self.high_watermark.filter(|_| self.config.is_broker);
         let Some(applied) = applied.filter(|_| spans_recovery(self.log.last_epoch(), id.epoch))
         else {
@@ -54,11 +54,7 @@ impl Raft {
         if ahead < RECOVERY_OFFSET_STEP / 2 && id.epoch < self.epoch {
             return Ok(());
         }
-        Err(Fault::corrupt(
-            "the quorum was recovered while this broker was running, and the recovered log may lack metadata that the \
-             broker has applied. Stop all nodes and follow docs/operations/recover-quorum.md. If you start this broker \
-             again, it follows the recovered log and sets aside the logs of topics that are missing there",
-        ))
+        Err(self.log.stop_for_recovery())
     }
 
     /// Fails instead of truncating recovered metadata for a leader that does not have it. Former voters that run Apache

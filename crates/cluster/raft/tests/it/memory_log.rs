@@ -280,4 +280,8 @@ impl ReplicatedLog for MemoryLog {
         disk.snapshots.insert(id, bytes.freeze());
         Ok(())
     }
+
+    fn stop_for_recovery(&mut self) -> Fault {
+        Fault::corrupt("the quorum was recovered while this broker was running")
+    }
 }

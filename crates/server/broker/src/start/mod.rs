@@ -174,10 +174,12 @@ fn open_metadata_log(
 ) -> Result<MetadataLog, StartError> {
     let options = metadata_log_options(config);
     let log_dir = config.metadata_log_dir();
+    let dir = metadata_log::metadata_partition_dir(log_dir);
+    metadata_log::check_recovery_stop(&*disk, &dir)
+        .map_err(|fault| StartError(fault.to_string()))?;
     let (log, opened) = MetadataLog::open(disk.clone(), log_dir, options, now)
         .map_err(|fault| StartError(format!("the metadata log can't be opened: {fault}")))?;
     // Kafka's format stores the passwords of dynamic configs there in plain text.
-    let dir = metadata_log::metadata_partition_dir(log_dir);
     if let Err(error) = disk.keep_private(&dir) {
         tracing::warn!(
             "other users of this machine can read the metadata log, which may contain passwords: {error}"
