@@ -47,7 +47,10 @@ pub use producers::{
     AppendOrigin, BATCHES_REMEMBERED, BatchCheck, BatchMetadata, CompletedTxn, EndMarker,
     ProducerBatch, ProducerEntry, ProducerState, format_snapshot, parse_snapshot,
 };
-pub use proof::{DeletionRequest, LogStartProof, SourceLogStart, UploadProof};
+pub use proof::{
+    DeletionRequest, DisablingProof, LogStartProof, RetentionPermit, RetentionProof,
+    SourceLogStart, UploadProof,
+};
 pub use reader::{FoundOffset, LogReader, Slice};
 pub use segment::{
     AbortedTxn, OFFSET_ENTRY_BYTES, OffsetEntry, TIME_ENTRY_BYTES, TXN_ENTRY_BYTES, TimeEntry,

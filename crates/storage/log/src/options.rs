@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::proof::RetentionPermit;
+
 /// The options of one partition's log, named after the topic's configuration keys.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogOptions {
@@ -45,6 +47,8 @@ pub struct LogOptions {
     pub tiering: Option<Tiering>,
     /// Whether the broker has remote storage, so that the log can be tiered the next time it is opened.
     pub may_be_tiered: bool,
+    /// Without it, retention never raises the log start offset of a tiered log.
+    pub retention_permit: Option<RetentionPermit>,
 }
 
 /// The options of a log whose older segments are in remote storage.
@@ -54,7 +58,8 @@ pub struct Tiering {
     pub local_retention_ms: Option<i64>,
     /// `local.retention.bytes`; `None` sets no limit.
     pub local_retention_bytes: Option<u64>,
-    /// Whether no further segments are uploaded. Local segments then expire as in a log that is not tiered.
+    /// Whether no further segments are uploaded. With a [`RetentionPermit`], local segments then expire as in a log
+    /// that is not tiered.
     pub is_copy_disabled: bool,
 }
 
@@ -92,6 +97,7 @@ impl Default for LogOptions {
             producer_id_expiration_ms: 24 * 3_600_000,
             tiering: None,
             may_be_tiered: false,
+            retention_permit: None,
         }
     }
 }

@@ -14,6 +14,22 @@ pub trait UploadProof {
     fn highest_remote(&self) -> Offset;
 }
 
+/// Evidence that tiering was switched off on purpose, so that the records that are only in remote storage may be deleted.
+pub trait DisablingProof {}
+
+/// Evidence that `retention.*` applies to the local segments of a tiered log, whether or not they were uploaded.
+pub trait RetentionProof {}
+
+/// A [`RetentionProof`] in the form that the options of a log can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetentionPermit(());
+
+impl RetentionPermit {
+    pub fn new(_proof: &dyn RetentionProof) -> RetentionPermit {
+        RetentionPermit(())
+    }
+}
+
 /// A request to delete the records below this offset: DeleteRecords, or a state machine that has a snapshot of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeletionRequest(pub Offset);

@@ -7,8 +7,9 @@ use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
     Layers, NodeConfig, OwnKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
 };
-use milena_log::{LogOptions, Tiering};
+use milena_log::{LogOptions, RetentionPermit, Tiering};
 use milena_metadata::{ConfigResource, Image};
+use milena_tiered::plan::LocalRetention;
 use milena_tiered::storage::Access;
 use tracing::warn;
 
@@ -146,8 +147,9 @@ impl View {
         let expiration = layers.current().int("producer.id.expiration.ms");
         let mut options = topic_rules::log_options(settings, id, i64::from(expiration));
         options.may_be_tiered = layers.current().has_remote_storage();
-        if Access::of(layers.current()) != Access::Full {
-            keep_log_start(&mut options);
+        match LocalRetention::of(settings, Access::of(layers.current())) {
+            Some(proof) => options.retention_permit = Some(RetentionPermit::new(&proof)),
+            None => keep_log_start(&mut options),
         }
         options
     }

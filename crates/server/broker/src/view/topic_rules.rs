@@ -55,6 +55,7 @@ pub(crate) fn log_options(
         producer_id_expiration_ms,
         tiering: settings.remote_storage_enable.then(|| tiering(settings)),
         may_be_tiered: false,
+        retention_permit: None,
     }
 }
 
@@ -173,6 +174,23 @@ mod tests {
         let ids = (0..8).map(|partition| TopicIdPartition::new(Uuid([9; 16]), partition));
         ids.map(|id| log_options(&settings, id, 0).segment_jitter_ms)
             .collect()
+    }
+
+    #[test]
+    fn only_a_stored_key_proves_that_tiering_was_disabled() {
+        let (enable, delete) = ("remote.storage.enable", "remote.log.delete.on.disable");
+        for (stored, deletes, expected) in [
+            (None, "false", false),
+            (Some("invalid"), "false", false),
+            (Some("true"), "true", false),
+            (Some("false"), "false", true),
+            (None, "true", true),
+        ] {
+            let is_enabled = (stored == Some("true")).to_string();
+            let settings = settings(&[], &[(enable, &is_enabled), (delete, deletes)]);
+            let proof = milena_tiered::plan::TieringDisabled::of(&settings, stored);
+            assert_eq!(proof.is_some(), expected, "{stored:?} {deletes}");
+        }
     }
 
     #[test]

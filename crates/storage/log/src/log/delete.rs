@@ -134,6 +134,7 @@ impl Log {
                     local.local_retention_ms,
                 )
             }
+            Some(_) if options.retention_permit.is_none() => return Ok(done),
             _ if options.cleanup.delete => ("", options.retention_bytes, options.retention_ms),
             _ => return Ok(done),
         };

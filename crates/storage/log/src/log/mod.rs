@@ -179,8 +179,10 @@ impl Log {
         &self.options
     }
 
-    /// Uses a new topic configuration from now on.
-    pub fn set_options(&mut self, options: LogOptions) {
+    /// Uses a new topic configuration from now on. If some records are only in remote storage, the log stays tiered
+    /// until [`Log::disable_tiering`] is called.
+    pub fn set_options(&mut self, mut options: LogOptions) {
+        self.keep_remote_part(&mut options);
         self.set_tiered(options.tiering.is_some());
         self.options = options;
     }

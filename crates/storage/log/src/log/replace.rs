@@ -28,9 +28,9 @@ impl Log {
         if self.log_end() < other.log_end() {
             drop(self.roll_at(other.log_end(), now)?);
         }
+        self.raise_log_start(other.log_start());
         self.set_options(other.options.clone());
         self.set_highest_remote(other.reader().highest_remote());
-        self.raise_log_start(other.log_start());
         let are_lost = other.reader().lacks_remote_epochs();
         self.shared.tiers.set_epochs_lost(are_lost);
         let epochs = other.shared.epochs.load_full();

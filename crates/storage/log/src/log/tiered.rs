@@ -18,8 +18,9 @@ use crate::checkpoint::{format_epochs, parse_epochs};
 use crate::epochs::{EpochEntry, LeaderEpochs};
 use crate::error::{Fault, Malformed};
 use crate::names::FileKind;
+use crate::options::{LogOptions, Tiering};
 use crate::producers::{ProducerEntry, ProducerState, format_snapshot, parse_snapshot};
-use crate::proof::UploadProof;
+use crate::proof::{DisablingProof, UploadProof};
 use crate::reader::LogReader;
 use crate::segment::Segment;
 
@@ -243,7 +244,24 @@ impl Log {
         highest_remote >= 0 && end.0 - 1 <= highest_remote
     }
 
-    /// Enables or disables tiering. Without it, the log begins at the local start offset.
+    /// Gives up the records that are only in remote storage, so that the log begins at the local start offset. The caller
+    /// then sets options without tiering.
+    pub fn disable_tiering(&mut self, _proof: &dyn DisablingProof) {
+        self.raise_log_start(self.shared.local_start());
+    }
+
+    /// Options that merely lack tiering do not permit the loss of remote records, so they only stop the uploads.
+    pub(super) fn keep_remote_part(&self, options: &mut LogOptions) {
+        if options.tiering.is_none() && self.log_start() < self.shared.local_start() {
+            options.cleanup.compact = false;
+            options.tiering = Some(Tiering {
+                is_copy_disabled: true,
+                ..Tiering::default()
+            });
+        }
+    }
+
+    /// Enables tiering, or disables it for a log that has no remote part.
     pub(super) fn set_tiered(&mut self, is_tiered: bool) {
         if self
             .shared
@@ -258,7 +276,6 @@ impl Log {
             let start = self.log_start();
             self.update_epochs(|epochs| epochs.truncate_from_start(start));
         } else {
-            self.raise_log_start(self.shared.local_start());
             self.shared.tiers.clear();
         }
     }

@@ -7,8 +7,9 @@ use milena_base::{Epoch, Offset, Timestamp};
 use milena_disk::{Op, SimDisk};
 use milena_log::checkpoint::parse_epochs;
 use milena_log::{
-    AppendOrigin, DeletionRequest, EpochEntry, Log, LogOptions, ReadError, RemoteState, Tiering,
-    parse_offset_index, parse_snapshot, parse_time_index, parse_txn_index,
+    AppendOrigin, DeletionRequest, EpochEntry, Log, LogOptions, ReadError, RemoteState,
+    RetentionPermit, Tiering, parse_offset_index, parse_snapshot, parse_time_index,
+    parse_txn_index,
 };
 
 use crate::harness::{Home, append, at, batch, marker, producer_batch, small, try_append};
@@ -22,6 +23,11 @@ impl milena_log::UploadProof for Uploaded {
         Offset(self.0)
     }
 }
+
+struct Configured;
+
+impl milena_log::DisablingProof for Configured {}
+impl milena_log::RetentionProof for Configured {}
 
 fn tiered() -> LogOptions {
     LogOptions {
@@ -182,6 +188,11 @@ fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
     let mut log = filled(&home);
     expire(&mut log, Some(9));
     log.set_options(small());
+    assert_eq!(offsets(&log), [0, 10, 30], "there is no proof yet");
+    assert!(log.reader().is_tiered());
+    log.disable_tiering(&Configured);
+    log.set_options(small());
+    assert!(!log.reader().is_tiered());
     assert_eq!(
         (offsets(&log), log.reader().highest_remote()),
         ([10, 10, 30], None)
@@ -189,6 +200,26 @@ fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
     log.set_options(tiered());
     log.close_cleanly(at(0)).unwrap();
     assert_eq!(offsets(&home.open_new()), [10, 10, 30]);
+}
+
+#[test]
+fn retention_without_uploads_raises_the_log_start_only_with_a_permit() {
+    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    expire(&mut log, Some(9));
+    let permit = RetentionPermit::new(&Configured);
+    for (retention_permit, expected) in [(None, [0, 10, 30]), (Some(permit), [30, 30, 30])] {
+        log.set_options(LogOptions {
+            tiering: Some(Tiering {
+                is_copy_disabled: true,
+                ..Tiering::default()
+            }),
+            retention_ms: Some(1),
+            retention_permit,
+            ..small()
+        });
+        expire(&mut log, Some(9));
+        assert_eq!(offsets(&log), expected);
+    }
 }
 
 #[test]

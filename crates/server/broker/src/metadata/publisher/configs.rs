@@ -3,6 +3,8 @@
 use milena_base::{Now, TopicIdPartition};
 use milena_config::OwnKey;
 use milena_metadata::{ConfigResource, Delta, Image};
+use milena_tiered::plan::TieringDisabled;
+use tracing::warn;
 
 use super::Publisher;
 use crate::events::replication::FollowersEvent;
@@ -101,7 +103,24 @@ impl Publisher {
         }
         hosted.set_rules(topic_rules::rules(&settings, id.partition, self.me()));
         let options = self.broker.view.log_options(&settings, id);
-        hosted.partition.with_log(|log| log.set_options(options));
+        let name = &hosted.partition.name;
+        let resource = ConfigResource::topic(&name.topic);
+        let stored = image.configs.value(&resource, "remote.storage.enable");
+        let disabled = TieringDisabled::of(&settings, stored.map(|value| value.as_str()));
+        let is_tiered = hosted.partition.with_log(|log| {
+            if let Some(proof) = &disabled {
+                log.disable_tiering(proof);
+            }
+            log.set_options(options);
+            log.options().tiering.is_some()
+        });
+        if !settings.remote_storage_enable && is_tiered == Some(true) {
+            warn!(
+                partition = %name,
+                "the topic is no longer tiered, but its config does not record that, so its remote records are kept: \
+                 set remote.storage.enable=true to read them, or remote.log.delete.on.disable=true to delete them"
+            );
+        }
     }
 }
 
