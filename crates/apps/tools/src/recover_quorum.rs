@@ -83,6 +83,8 @@ Next:
   4. Start this node and all brokers together. The replica with the most complete log becomes each partition's leader.
      A replica that starts more than 30 seconds after the others may lose records that only it has.
   5. Add controllers with kafka-metadata-quorum add-controller, and repeat lost changes to ACLs, users and configs.
+  6. If a lost topic is created again, check its groups with kafka-consumer-groups --describe before consumers start.
+     Offsets that were stored without a topic id still apply. Remove them with --delete-offsets.
 Logs that the recovered metadata does not assign to a broker are renamed to *-stray. They are not deleted. To serve them
 again, stop the cluster, run --restore-strays and --list-logs on the brokers, and recover again with --logs.
 ";

@@ -255,7 +255,7 @@ fn finish(
     topics: &dyn Topics,
 ) -> OffsetFetchResponseGroup {
     let mut group = match offsets {
-        Ok((view, asked)) => view.fetch(asked),
+        Ok((view, asked)) => view.fetch(asked, topics),
         Err(error) => {
             let errors = held.asked.iter().map(|topic| topic_error(topic, error));
             return OffsetFetchResponseGroup {

@@ -1,4 +1,7 @@
 //! Reads committed offsets for OffsetFetch.
+//!
+//! An offset of an earlier topic with the same name is not returned. Kafka checks that only if the request has topic
+//! ids, and otherwise relies on the deletion of the topic. A topic that a quorum recovery has lost was never deleted.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +14,7 @@ use milena_protocol::offset_fetch_response::{
 
 use crate::offsets::{CommittedOffset, OffsetTable};
 use crate::record::OffsetKey;
+use crate::topics::Topics;
 
 /// A snapshot for fetching one group's offsets. It does not borrow the shard.
 pub(crate) struct View {
@@ -21,15 +25,19 @@ pub(crate) struct View {
 }
 
 impl View {
-    pub(crate) fn fetch(&self, request: OffsetFetchRequestGroup) -> OffsetFetchResponseGroup {
+    pub(crate) fn fetch(
+        &self,
+        request: OffsetFetchRequestGroup,
+        known: &dyn Topics,
+    ) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             Some(topics) => {
                 let fetched = topics
                     .iter()
-                    .map(|topic| self.topic(&request.group_id, topic));
+                    .map(|topic| self.topic(&request.group_id, topic, known));
                 fetched.collect()
             }
-            None => self.all_topics(&request.group_id),
+            None => self.all_topics(&request.group_id, known),
         };
         OffsetFetchResponseGroup {
             group_id: request.group_id,
@@ -38,7 +46,16 @@ impl View {
         }
     }
 
-    fn topic(&self, group: &Str, topic: &OffsetFetchRequestTopics) -> OffsetFetchResponseTopics {
+    fn topic(
+        &self,
+        group: &Str,
+        topic: &OffsetFetchRequestTopics,
+        known: &dyn Topics,
+    ) -> OffsetFetchResponseTopics {
+        let topic_id = match topic.topic_id {
+            Uuid::ZERO => known.id(&topic.name).unwrap_or(Uuid::ZERO),
+            requested => requested,
+        };
         let mut key = OffsetKey {
             group: group.clone(),
             topic: topic.name.clone(),
@@ -46,7 +63,7 @@ impl View {
         };
         let partitions = topic.partition_indexes.iter().map(|&partition| {
             key.partition = partition;
-            self.partition(&key, topic.topic_id)
+            self.partition(&key, topic_id)
         });
         OffsetFetchResponseTopics {
             name: topic.name.clone(),
@@ -56,10 +73,13 @@ impl View {
         }
     }
 
-    fn all_topics(&self, group: &Str) -> Vec<OffsetFetchResponseTopics> {
+    fn all_topics(&self, group: &Str, known: &dyn Topics) -> Vec<OffsetFetchResponseTopics> {
         let mut topics: Vec<OffsetFetchResponseTopics> = Vec::new();
         let table = self.table.iter();
-        for (key, _) in table.flat_map(|table| table.of_group(group)) {
+        for (key, offset) in table.flat_map(|table| table.of_group(group)) {
+            if !of_topic(offset, known.id(&key.topic).unwrap_or(Uuid::ZERO)) {
+                continue;
+            }
             let partition = self.partition(key, Uuid::ZERO);
             match topics.last_mut().filter(|topic| topic.name == key.topic) {
                 Some(topic) => topic.partitions.push(partition),
