@@ -14,7 +14,7 @@ pub trait UploadProof {
     fn highest_remote(&self) -> Offset;
 }
 
-/// Evidence that tiering was switched off on purpose, so that the records that are only in remote storage may be deleted.
+/// Evidence that tiering was switched off on purpose, so that records that are only remote may be deleted.
 pub trait DisablingProof {}
 
 /// Evidence that `retention.*` applies to the local segments of a tiered log, whether or not they were uploaded.

@@ -244,8 +244,8 @@ impl Log {
         highest_remote >= 0 && end.0 - 1 <= highest_remote
     }
 
-    /// Gives up the records that are only in remote storage, so that the log begins at the local start offset. The caller
-    /// then sets options without tiering.
+    /// Gives up the records that are only in remote storage, so that the log begins at the local start offset. The
+    /// caller then sets options without tiering.
     pub fn disable_tiering(&mut self, _proof: &dyn DisablingProof) {
         self.raise_log_start(self.shared.local_start());
     }
