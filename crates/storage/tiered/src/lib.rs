@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod catalog;
+pub mod disabled;
 pub mod objects;
 pub mod plan;
 mod segment;

@@ -9,7 +9,7 @@ use milena_config::{
 };
 use milena_log::{LogOptions, RetentionPermit, Tiering};
 use milena_metadata::{ConfigResource, Image};
-use milena_tiered::plan::LocalRetention;
+use milena_tiered::disabled::LocalRetention;
 use milena_tiered::storage::Access;
 use tracing::warn;
 

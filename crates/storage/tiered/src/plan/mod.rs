@@ -4,7 +4,6 @@
 //! record from the log start on is in a local segment or in a finished remote segment.
 
 mod copy;
-mod disabled;
 mod epochs;
 mod expire;
 #[cfg(test)]
@@ -15,7 +14,6 @@ use milena_log::{LeaderEpochs, LogStartProof, UploadProof};
 
 use crate::{RemoteLog, SegmentState};
 pub use copy::{Backlog, CopyLag, backlog, next_upload, segment_epochs};
-pub use disabled::{LocalRetention, TieringDisabled};
 pub use epochs::{LostEpochs, lost_epochs};
 pub use expire::{Expiry, Retention, expire};
 

@@ -3,7 +3,7 @@
 use milena_base::{Now, TopicIdPartition};
 use milena_config::OwnKey;
 use milena_metadata::{ConfigResource, Delta, Image};
-use milena_tiered::plan::TieringDisabled;
+use milena_tiered::disabled::TieringDisabled;
 use tracing::warn;
 
 use super::Publisher;
