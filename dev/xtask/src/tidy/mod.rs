@@ -1,6 +1,7 @@
 //! `cargo xtask tidy`: checks the style rules that can be automated.
 
 mod dialect;
+mod identifiers;
 mod ratchet;
 mod source;
 
@@ -86,6 +87,7 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
         wrong.extend(dialect::check(file));
         if file.is_rust() {
             wrong.extend(banned_words(file));
+            wrong.extend(identifiers::check(file));
             wrong.extend(opening(file));
             wrong.extend(unauthorized_access(file));
         }
