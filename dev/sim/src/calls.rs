@@ -14,7 +14,7 @@ use crate::world::{Event, World};
 
 impl World {
     /// Runs a client and sends its requests.
-    pub fn turn(&mut self, index: usize, body: impl FnOnce(&mut dyn Actor, &mut Cx<'_>) -> Check) {
+    pub fn run_client(&mut self, index: usize, body: impl FnOnce(&mut dyn Actor, &mut Cx<'_>) -> Check) {
         let nodes = self.nodes.len();
         let client = &mut self.clients[index];
         let mut cx = Cx {
@@ -45,7 +45,7 @@ impl World {
         }
         client.timer = Time::MAX;
         if client.actor.wakes_at() <= self.now {
-            self.turn(index, |actor, cx| actor.tick(cx));
+            self.run_client(index, |actor, cx| actor.tick(cx));
         } else {
             self.schedule_client(index);
         }

@@ -250,7 +250,7 @@ impl World {
             Kind::Voter => self.change_voters(node),
             Kind::Elect => self.wish(Wish::Elect),
             Kind::Permit { may_see } => self.wish(Wish::Permit { may_see }),
-            Kind::Reorder { partition, turn } => self.reorder(partition, turn),
+            Kind::Reorder { partition, rotation } => self.reorder(partition, rotation),
             kind => self.take_or_change(node, kind),
         }
     }
@@ -416,7 +416,7 @@ impl World {
         self.wish(wish);
     }
 
-    fn reorder(&mut self, number: u64, turn: usize) {
+    fn reorder(&mut self, number: u64, rotation: usize) {
         let all = self.partitions();
         let workload: Vec<_> = all
             .iter()
@@ -427,7 +427,7 @@ impl World {
         };
         let (id, name, partition) = workload[index as usize];
         let mut replicas = partition.replicas.clone();
-        replicas.rotate_left(turn);
+        replicas.rotate_left(rotation);
         self.wish(Wish::Reassign(name.clone(), id.partition, replicas));
         self.wish(Wish::Elect);
     }

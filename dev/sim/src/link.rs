@@ -184,7 +184,7 @@ impl World {
                 Action::Answer(Waits::Actor(index, tag), result) => {
                     let is_served = !matches!(result, Err(Unanswered::UnsupportedVersion));
                     assert!(is_served, "clients know what nodes serve");
-                    self.turn(index, |actor, cx| actor.answered(tag, result.ok(), cx));
+                    self.run_client(index, |actor, cx| actor.answered(tag, result.ok(), cx));
                 }
             }
         }

@@ -285,7 +285,7 @@ pub enum Kind {
     /// Every partition gets its preferred leader.
     Elect,
     /// A partition's replicas are rotated by this many positions, and the new preferred leader is elected.
-    Reorder { partition: u64, turn: usize },
+    Reorder { partition: u64, rotation: usize },
 }
 
 /// One fault of a plan.
@@ -548,7 +548,7 @@ fn draw(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {
         12 => Kind::Elect,
         _ => Kind::Reorder {
             partition: prng.next_u64(),
-            turn: 1 + prng.below(2) as usize,
+            rotation: 1 + prng.below(2) as usize,
         },
     }
 }

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_question_is_asked_and_not_waited_for() {
+    fn the_port_is_requested_once_with_a_timeout() {
         let home = tempfile::tempdir().expect("a directory");
         let path = home.path().join("docker.sock");
         assert_eq!(port(&path, "c1", "9092"), None, "the socket does not exist");

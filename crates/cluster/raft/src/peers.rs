@@ -20,7 +20,7 @@ pub(crate) struct Peers {
     connections: BTreeMap<BrokerId, Connection>,
     bootstrap: Vec<Peer>,
     /// The next bootstrap server to try.
-    turn: usize,
+    next_bootstrap: usize,
     next_correlation: u64,
     request_timeout: Duration,
     retry_backoff: Duration,
@@ -40,7 +40,7 @@ impl Peers {
         Peers {
             connections: BTreeMap::new(),
             bootstrap: bootstrap.collect(),
-            turn: 0,
+            next_bootstrap: 0,
             next_correlation: 1,
             request_timeout,
             retry_backoff,
@@ -148,9 +148,9 @@ impl Peers {
     pub fn bootstrap(&mut self, now: Instant) -> Option<Peer> {
         let count = self.bootstrap.len();
         let ready = (0..count)
-            .map(|step| (self.turn + step) % count)
+            .map(|step| (self.next_bootstrap + step) % count)
             .find(|&i| self.is_ready(self.bootstrap[i].id, now))?;
-        self.turn = ready + 1;
+        self.next_bootstrap = ready + 1;
         Some(self.bootstrap[ready].clone())
     }
 

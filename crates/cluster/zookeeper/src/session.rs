@@ -86,7 +86,7 @@ struct Sent {
 pub struct Session {
     address: Address,
     /// The server to try next.
-    turn: usize,
+    server_index: usize,
     /// The requested session timeout, and later the negotiated one.
     timeout: Duration,
     id: i64,
@@ -110,11 +110,11 @@ pub struct Session {
 }
 
 impl Session {
-    /// `turn` selects the first server, to spread clients over the ensemble.
-    pub fn new(address: Address, timeout: Duration, turn: usize) -> Session {
+    /// `server_index` selects the first server, to spread clients over the ensemble.
+    pub fn new(address: Address, timeout: Duration, server_index: usize) -> Session {
         Session {
             address,
-            turn,
+            server_index,
             timeout,
             id: 0,
             password: vec![0; PASSWORD_BYTES],
@@ -227,8 +227,8 @@ impl Session {
             // one forever.
             self.last_zxid = 0;
         }
-        self.turn = self.turn.wrapping_add(1);
-        let all_tried = self.turn.is_multiple_of(self.address.servers.len());
+        self.server_index = self.server_index.wrapping_add(1);
+        let all_tried = self.server_index.is_multiple_of(self.address.servers.len());
         let pause = if all_tried { PAUSE } else { Duration::ZERO };
         self.state = State::Apart { until: now + pause };
         for sent in std::mem::take(&mut self.sent) {
@@ -299,7 +299,7 @@ impl Session {
 
     fn asks_for_proof(&self, challenge: Option<Vec<u8>>) -> Action {
         let servers = &self.address.servers;
-        let host = servers[self.turn % servers.len()].0.clone();
+        let host = servers[self.server_index % servers.len()].0.clone();
         Action::Prove(host, challenge)
     }
 
@@ -384,7 +384,7 @@ impl Session {
         match self.state {
             State::Apart { .. } => {
                 let servers = &self.address.servers;
-                let (host, port) = servers[self.turn % servers.len()].clone();
+                let (host, port) = servers[self.server_index % servers.len()].clone();
                 self.state = State::Connecting { since: now };
                 return Some(Action::Connect(host, port));
             }

@@ -34,7 +34,7 @@ pub enum Event {
     },
     /// The high watermark is now `offset`. It must have been read while this node led in the shard's epoch.
     HighWatermark { shard: i32, offset: Offset },
-    /// Time has passed; see [`crate::Front::next_deadline`].
+    /// Time has passed; see [`crate::Dispatcher::next_deadline`].
     Tick,
 }
 
@@ -46,7 +46,7 @@ pub struct LogEnd {
     pub high_watermark: Offset,
 }
 
-/// An action that the owner of a [`crate::Front`] must perform. `K` is [`crate::Shard::Task`]; `To` is the destination
+/// An action that the owner of a [`crate::Dispatcher`] must perform. `K` is [`crate::Shard::Task`]; `To` is the destination
 /// of a response.
 #[derive(Debug)]
 pub enum Effect<K, To> {
@@ -64,7 +64,7 @@ pub enum Effect<K, To> {
     /// Build and send the response to a request. This can be slow and does not need the coordinator, so another thread
     /// should do it.
     LargeAnswer { to: To, answer: LargeAnswer },
-    /// The result of [`crate::Front::end_transaction`]; NONE if the marker is committed.
+    /// The result of [`crate::Dispatcher::end_transaction`]; NONE if the marker is committed.
     TransactionEnded { to: To, error: ErrorCode },
     /// A task of the shard itself, such as the markers of a transaction.
     Task(K),

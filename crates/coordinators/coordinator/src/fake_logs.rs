@@ -136,14 +136,14 @@ macro_rules! any_request {
         impl $requests {
             pub fn ask<To>(
                 self,
-                front: &mut $crate::Front<$shard, To>,
+                dispatcher: &mut $crate::Dispatcher<$shard, To>,
                 to: To,
                 context: $crate::RequestContext,
                 now: milena_base::Now,
             ) {
                 match self {
                     $($requests::$name(request) => {
-                        $crate::Request::<$shard>::ask(request, front, to, context, now)
+                        $crate::Request::<$shard>::ask(request, dispatcher, to, context, now)
                     })*
                 }
             }

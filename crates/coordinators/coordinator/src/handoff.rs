@@ -7,11 +7,11 @@ use std::fmt;
 use milena_base::ErrorCode;
 
 use crate::event::Batch;
-use crate::question::{Outcome, Question};
+use crate::operation::{Outcome, ShardOperation};
 use crate::shard::Shard;
 use crate::slot::{Context, Slot};
 
-/// A message from one front to another. See [`crate::Front::poll_handoff`].
+/// A message from one front to another. See [`crate::Dispatcher::poll_handoff`].
 pub struct Handoff<S: Shard> {
     /// The index of the receiving front.
     pub to: usize,
@@ -21,13 +21,13 @@ pub struct Handoff<S: Shard> {
 }
 
 pub(crate) enum Content<S: Shard> {
-    Question {
+    Operation {
         /// The index of the front that receives the result.
         from: usize,
         shard: i32,
         /// The number of partitions from which `shard` was computed.
         partitions: i32,
-        question: Box<dyn AnyQuestion<S>>,
+        operation: Box<dyn AnyOperation<S>>,
     },
     Result(Outcome),
 }
@@ -36,14 +36,14 @@ impl<S: Shard> fmt::Debug for Handoff<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (to, ticket) = (self.to, self.ticket);
         match &self.content {
-            Content::Question { shard, .. } => write!(f, "question {ticket} for partition {shard}"),
+            Content::Operation { shard, .. } => write!(f, "question {ticket} for partition {shard}"),
             Content::Result(_) => write!(f, "result {ticket} for front {to}"),
         }
     }
 }
 
-/// A type-erased [`Question`].
-pub(crate) trait AnyQuestion<S: Shard>: Send {
+/// A type-erased [`ShardOperation`].
+pub(crate) trait AnyOperation<S: Shard>: Send {
     fn ask(
         self: Box<Self>,
         slot: &mut Slot<S>,
@@ -54,7 +54,7 @@ pub(crate) trait AnyQuestion<S: Shard>: Send {
     fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
 }
 
-impl<S: Shard, Q: Question<S>> AnyQuestion<S> for Q {
+impl<S: Shard, Q: ShardOperation<S>> AnyOperation<S> for Q {
     fn ask(
         self: Box<Self>,
         slot: &mut Slot<S>,

@@ -3,47 +3,47 @@
 //! decides when a response is sent, and handles failed appends. It does not interpret records, does no I/O, and reads
 //! no clock.
 //!
-//! Start at [`Front`], the entry point of every coordinator type. Each type has a state machine ([`Shard`]) and one
-//! file per API, with a [`Request`] and a [`Question`]. The request is validated and routed to shards; the question is
-//! the operation on one shard. The owner of the `Front` performs each [`Effect`].
+//! Start at [`Dispatcher`], the entry point of every coordinator type. Each type has a state machine ([`Shard`]) and one
+//! file per API, with a [`Request`] and a [`ShardOperation`]. The request is validated and routed to shards; the question is
+//! the operation on one shard. The owner of the `Dispatcher` performs each [`Effect`].
 //!
 //! In Kafka's `CoordinatorRuntime` an operation is a closure. Here it is a value with two methods, because it is either
 //! executed or rejected, and both need the whole request. Requests to a coordinator on another node are sent by the
 //! owner (`broker/coordinators/own_requests.rs`), which tracks the leaders.
 //!
 //! Rules:
-//! - A decision ([`Question::decide`], [`Shard::timer`]) does not change the replicated state. Only [`Shard::replay`]
+//! - A decision ([`ShardOperation::decide`], [`Shard::timer`]) does not change the replicated state. Only [`Shard::replay`]
 //!   does, after the append has succeeded, so a failed append needs no rollback.
 //! - A shard has at most one append in progress. Everything else waits for it.
 //! - A response is sent once the high watermark reaches the end of its records. Responses without records
-//!   ([`Turn::reply`]) use [`Turn::committed`], the state at the high watermark.
+//!   ([`ShardContext::reply`]) use [`ShardContext::committed`], the state at the high watermark.
 //! - When this node loses leadership, the shard is dropped. It is reloaded from the log after the next election.
 #![forbid(unsafe_code)]
 
 mod batch;
 mod event;
 mod fake_logs;
-mod front;
+mod dispatcher;
 mod handoff;
 mod load;
 mod place;
-mod question;
+mod operation;
 mod runtime;
 mod shard;
 mod slot;
 mod timers;
-mod turn;
+mod context;
 
 pub use batch::{build_batch, build_marker, build_transactional_batch};
 pub use event::{Batch, Effect, Event, LargeAnswer, LoadedRecord, LogEnd, Payload};
 pub use fake_logs::FakeLogs;
-pub use front::Front;
+pub use dispatcher::Dispatcher;
 pub use handoff::Handoff;
 pub use load::{PREFIX_BYTES, read_batches};
 pub use place::{Owner, owner_of, partition_for};
-pub use question::{
-    Question, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,
+pub use operation::{
+    ShardOperation, Request, RequestContext, Response, Ticket, TopicAuthorizer, append_error,
 };
 pub use runtime::{Options, Runtime};
 pub use shard::{KeyValue, Marker, Producer, Shard};
-pub use turn::{Turn, TurnOf, Write, WriteOf};
+pub use context::{ShardContext, ShardContextOf, Write, WriteOf};

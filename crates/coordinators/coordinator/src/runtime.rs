@@ -8,7 +8,7 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 use crate::event::{Batch, Event, LoadedRecord, LogEnd};
 use crate::shard::Shard;
 use crate::slot::{Context, Slot};
-use crate::turn::Output;
+use crate::context::Output;
 
 /// Options of the runtime.
 #[derive(Clone, Copy, Debug)]

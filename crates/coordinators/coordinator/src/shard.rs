@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_base::{ErrorCode, Offset};
 
 use crate::runtime::Options;
-use crate::turn::{TurnOf, WriteOf};
+use crate::context::{ShardContextOf, WriteOf};
 
 /// The producer of a transactional batch or a marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub trait Shard: Sized + 'static {
     fn options(shared: &Self::Shared) -> Options;
 
     /// Handles an expired timer.
-    fn timer(&mut self, timer: Self::Timer, turn: &mut TurnOf<'_, Self>) -> Option<WriteOf<Self>>;
+    fn timer(&mut self, timer: Self::Timer, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
 
     /// A write was committed or has failed. After `REQUEST_TIMED_OUT` its records may still be committed later. This is not called when the
     /// shard is unloaded.
@@ -62,7 +62,7 @@ pub trait Shard: Sized + 'static {
         &mut self,
         after: Self::After,
         result: Result<(), ErrorCode>,
-        turn: &mut TurnOf<'_, Self>,
+        context: &mut ShardContextOf<'_, Self>,
     ) -> Option<WriteOf<Self>>;
 
     /// Applies a record of the log to the replicated state. `producer_id` is −1 outside of transactions.
@@ -72,10 +72,10 @@ pub trait Shard: Sized + 'static {
     fn end_transaction(&mut self, producer_id: i64, committed: bool);
 
     /// Called after the whole log was replayed, so that the shard can set its timers.
-    fn loaded(&mut self, turn: &mut TurnOf<'_, Self>) -> Option<WriteOf<Self>>;
+    fn loaded(&mut self, context: &mut ShardContextOf<'_, Self>) -> Option<WriteOf<Self>>;
 
     /// Called before the shard is dropped. It must complete all tickets that it kept.
-    fn unloaded(&mut self, turn: &mut TurnOf<'_, Self>);
+    fn unloaded(&mut self, context: &mut ShardContextOf<'_, Self>);
 
     /// The current replicated state.
     fn snapshot(&self) -> Self::Snapshot;

@@ -21,11 +21,11 @@ use std::collections::VecDeque;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
-use crate::question::{Question, Ticket, Waiting};
+use crate::operation::{ShardOperation, Ticket, Waiting};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
-use crate::turn::{Output, PendingAnswer, Turn, TurnOf, WriteOf};
+use crate::context::{Output, PendingAnswer, ShardContext, ShardContextOf, WriteOf};
 
 /// The maximum size of a record's overhead beyond its key and value.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
@@ -33,7 +33,7 @@ const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 /// Work that is queued while an append is in progress.
 enum Work<S: Shard> {
     /// An operation and its ticket.
-    Question(u64, Box<dyn Waiting<S>>),
+    Operation(u64, Box<dyn Waiting<S>>),
     Write(WriteOf<S>),
     /// A marker and the ticket for its result.
     EndTransaction(Marker, u64),
@@ -186,26 +186,26 @@ impl<S: Shard> Slot<S> {
             let state = self.shard.snapshot();
             self.snapshots.push_back((self.written, state));
         }
-        let write = self.turn(context, |shard, turn| shard.loaded(turn));
+        let write = self.with_context(context, |shard, shard_context| shard.loaded(shard_context));
         self.begin_or_queue(write, context)
             .or_else(|| self.drive(context))
     }
 
     // Running.
 
-    pub(crate) fn ask<Q: Question<S>>(
+    pub(crate) fn ask<Q: ShardOperation<S>>(
         &mut self,
         ticket: u64,
-        question: Q,
+        operation: Q,
         context: &mut ContextOf<'_, S>,
     ) -> Option<Batch> {
         if self.appending.is_some() || !self.follow_ups.is_empty() || !self.queue.is_empty() {
             self.queue
-                .push_back(Work::Question(ticket, Box::new(question)));
+                .push_back(Work::Operation(ticket, Box::new(operation)));
             return self.drive(context);
         }
-        let write = self.turn(context, |shard, turn| {
-            question.decide(shard, Ticket::new(ticket), turn)
+        let write = self.with_context(context, |shard, shard_context| {
+            operation.decide(shard, Ticket::new(ticket), shard_context)
         });
         self.begin_or_queue(write, context)
             .or_else(|| self.drive(context))
@@ -283,15 +283,15 @@ impl<S: Shard> Slot<S> {
         context.outputs.extend(parked.chain(owed).map(failed));
         for work in self.queue.drain(..) {
             match work {
-                Work::Question(ticket, question) => {
-                    let refused = (ticket, question.refuse(error));
+                Work::Operation(ticket, operation) => {
+                    let refused = (ticket, operation.refuse(error));
                     context.outputs.push(Output::Answer(refused, Ok(())));
                 }
                 Work::Write(write) => context.outputs.extend(write.answer.map(failed)),
                 Work::EndTransaction(_, ticket) => context.outputs.push(failed(ended(ticket))),
             }
         }
-        self.turn(context, |shard, turn| shard.unloaded(turn));
+        self.with_context(context, |shard, shard_context| shard.unloaded(shard_context));
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -310,15 +310,15 @@ impl<S: Shard> Slot<S> {
     fn drive(&mut self, context: &mut ContextOf<'_, S>) -> Option<Batch> {
         while self.appending.is_none() {
             if let Some((after, result)) = self.follow_ups.pop_front() {
-                let write = self.turn(context, |shard, turn| shard.after(after, result, turn));
+                let write = self.with_context(context, |shard, shard_context| shard.after(after, result, shard_context));
                 match self.begin_or_queue(write, context) {
                     Some(batch) => return Some(batch),
                     None => continue,
                 }
             }
             let write = match self.queue.pop_front() {
-                Some(Work::Question(ticket, question)) => self.turn(context, |shard, turn| {
-                    question.decide_now(shard, ticket, turn)
+                Some(Work::Operation(ticket, operation)) => self.with_context(context, |shard, shard_context| {
+                    operation.decide_now(shard, ticket, shard_context)
                 }),
                 Some(Work::Write(write)) => Some(write),
                 Some(Work::EndTransaction(marker, ticket)) => {
@@ -326,7 +326,7 @@ impl<S: Shard> Slot<S> {
                 }
                 None => {
                     let timer = self.timers.pop_due(context.now.mono)?;
-                    self.turn(context, |shard, turn| shard.timer(timer, turn))
+                    self.with_context(context, |shard, shard_context| shard.timer(timer, shard_context))
                 }
             };
             if let Some(batch) = self.begin_or_queue(write, context) {
@@ -336,12 +336,12 @@ impl<S: Shard> Slot<S> {
         None
     }
 
-    fn turn<T>(
+    fn with_context<T>(
         &mut self,
         context: &mut ContextOf<'_, S>,
-        decide: impl FnOnce(&mut S, &mut TurnOf<'_, S>) -> T,
+        decide: impl FnOnce(&mut S, &mut ShardContextOf<'_, S>) -> T,
     ) -> T {
-        let mut turn = Turn {
+        let mut shard_context = ShardContext {
             now: context.now,
             prng: context.prng,
             epoch: context.epoch,
@@ -349,7 +349,7 @@ impl<S: Shard> Slot<S> {
             timers: &mut self.timers,
             outputs: context.outputs,
         };
-        decide(&mut self.shard, &mut turn)
+        decide(&mut self.shard, &mut shard_context)
     }
 
     fn begin_marker(&mut self, marker: Marker, ticket: u64) -> Batch {

@@ -5,7 +5,7 @@ use milena_coordinator::{RequestContext, Ticket};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str, SyncGroupResponse};
 
 use crate::config::GroupConfig;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// The protocol type of consumers, whose metadata the coordinator can parse.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
@@ -21,8 +21,8 @@ pub(crate) struct Joining<'a> {
 }
 
 impl Joining<'_> {
-    pub(crate) fn refuse(&self, member_id: &Str, error: ErrorCode, turn: &mut Turn<'_>) {
-        turn.reply(self.ticket, join_error(member_id.clone(), error));
+    pub(crate) fn refuse(&self, member_id: &Str, error: ErrorCode, context: &mut ShardContext<'_>) {
+        context.reply(self.ticket, join_error(member_id.clone(), error));
     }
 
     /// Version 0 has no rebalance timeout.

@@ -20,7 +20,7 @@ mod shard;
 pub mod share;
 pub mod streams;
 mod topics;
-mod turn;
+mod context;
 
 pub use api::{GroupCoordinator, StateTaskResults, TopicsChanged, TopicsDeleted, join_refusal};
 pub use config::{
@@ -41,4 +41,4 @@ pub use shard::{Committed, Group, GroupShard, GroupShared, SeenGroup};
 pub use share::ShareProgress;
 pub use streams::StreamsHeartbeat;
 pub use topics::{DeletedTopic, Topics};
-pub use turn::{StateOperation, StateTask, StateTaskId};
+pub use context::{StateOperation, StateTask, StateTaskId};

@@ -1,7 +1,7 @@
 //! AddOffsetsToTxn: adds the partition with a group's offsets to a transaction. v2: PRODUCER_FENCED.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Front, Producer, Request, RequestContext};
+use milena_coordinator::{Dispatcher, Producer, Request, RequestContext};
 use milena_protocol::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, Refuse};
 
 use crate::add_partitions_to_txn::AddPartitions;
@@ -9,21 +9,21 @@ use crate::shard::TxnShard;
 use crate::{FENCED_FROM, known_error};
 
 impl Request<TxnShard> for AddOffsetsToTxnRequest {
-    fn ask<To>(self, front: &mut Front<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
-            return front.answer(to, self.refusal(ErrorCode::InvalidRequest));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidRequest));
         }
-        let question = AddPartitions {
+        let operation = AddPartitions {
             id: self.transactional_id.detached(),
             producer: Producer {
                 id: self.producer_id,
                 epoch: self.producer_epoch,
             },
-            partitions: vec![front.shared().cluster.offsets_partition(&self.group_id)],
+            partitions: vec![dispatcher.shared().cluster.offsets_partition(&self.group_id)],
             client_version: 0,
             verify_only: false,
         };
-        let shard = front.shard_of(&question.id);
+        let shard = dispatcher.shard_of(&operation.id);
         let answer = move |missing: Result<_, ErrorCode>| {
             let error = missing.err().unwrap_or(ErrorCode::None);
             AddOffsetsToTxnResponse {
@@ -31,6 +31,6 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
                 ..Default::default()
             }
         };
-        front.ask_then(to, shard, question, answer, now);
+        dispatcher.ask_then(to, shard, operation, answer, now);
     }
 }

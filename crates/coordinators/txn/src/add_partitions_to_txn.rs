@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now, TopicPartition};
-use milena_coordinator::{Front, Producer, Question, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -17,21 +17,21 @@ use crate::init_producer_id::producer_of;
 use crate::shard::{Cluster, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, FENCED_FROM, Turn, Write, known_error};
+use crate::{EPOCH_BUMP_FROM, FENCED_FROM, ShardContext, Write, known_error};
 
 /// The first version with several transactions.
 const BATCHED_FROM: i16 = 4;
 
 impl Request<TxnShard> for AddPartitionsToTxnRequest {
-    fn ask<To>(self, front: &mut Front<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
-        let (mut results, mut asked, mut questions) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut results, mut asked, mut operations) = (Vec::new(), Vec::new(), Vec::new());
         for (place, transaction) in transactions(self, version).into_iter().enumerate() {
             let partitions = partitions_of(&transaction.topics);
-            let refused = refusal(&transaction, &partitions, &*front.shared().cluster, version);
+            let refused = refusal(&transaction, &partitions, &*dispatcher.shared().cluster, version);
             if refused.is_none() {
-                let question = AddPartitions::new(&transaction, partitions, version);
-                questions.push((front.shard_of(&question.id), question));
+                let operation = AddPartitions::new(&transaction, partitions, version);
+                operations.push((dispatcher.shard_of(&operation.id), operation));
                 asked.push((place, transaction));
             }
             results.push(refused.unwrap_or_default());
@@ -42,7 +42,7 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
             }
             answer(results, version)
         };
-        front.ask_each(to, questions, compose, now);
+        dispatcher.ask_each(to, operations, compose, now);
     }
 }
 
@@ -194,14 +194,14 @@ impl AddPartitions {
     }
 }
 
-impl Question<TxnShard> for AddPartitions {
+impl ShardOperation<TxnShard> for AddPartitions {
     type Answer = Missing;
 
     fn decide(
         self,
         shard: &mut TxnShard,
         ticket: Ticket<Missing>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let found = shard.transactions.get(&self.id);
         let found = found.ok_or(ErrorCode::InvalidProducerIdMapping);
@@ -213,7 +213,7 @@ impl Question<TxnShard> for AddPartitions {
         let transaction = match admitted {
             Ok(transaction) => transaction,
             Err(error) => {
-                turn.reply(ticket, Err(error));
+                context.reply(ticket, Err(error));
                 return None;
             }
         };
@@ -223,7 +223,7 @@ impl Question<TxnShard> for AddPartitions {
             // The response waits until the record that added them is committed.
             Vec::new()
         } else {
-            let (now_ms, version) = (turn.now.wall.0, self.client_version);
+            let (now_ms, version) = (context.now.wall.0, self.client_version);
             let next = transaction.with_partitions(self.partitions, version, now_ms);
             vec![shard.record(self.id, next)]
         };

@@ -1,38 +1,38 @@
 //! DescribeTransactions (KIP-664).
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Front, Question, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::describe_transactions_response::{TopicData, TransactionState as Described};
 use milena_protocol::{Answer, DescribeTransactionsRequest, DescribeTransactionsResponse, Str};
 
 use crate::shard::{Transactions, TxnShard};
-use crate::{Turn, Write};
+use crate::{ShardContext, Write};
 
 impl Request<TxnShard> for DescribeTransactionsRequest {
-    fn ask<To>(self, front: &mut Front<TxnShard, To>, to: To, _: RequestContext, now: Now) {
-        let describe = |id: Str| (front.shard_of(&id), Describe(id.detached()));
-        let questions = self.transactional_ids.into_iter().map(describe).collect();
+    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
+        let describe = |id: Str| (dispatcher.shard_of(&id), Describe(id.detached()));
+        let operations = self.transactional_ids.into_iter().map(describe).collect();
         let compose = |transaction_states| DescribeTransactionsResponse {
             transaction_states,
             ..Default::default()
         };
-        front.ask_each(to, questions, compose, now);
+        dispatcher.ask_each(to, operations, compose, now);
     }
 }
 
 struct Describe(Str);
 
-impl Question<TxnShard> for Describe {
+impl ShardOperation<TxnShard> for Describe {
     type Answer = Described;
 
     fn decide(
         self,
         shard: &mut TxnShard,
         ticket: Ticket<Described>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let described = describe(&turn.committed(shard), self.0);
-        turn.reply(ticket, described);
+        let described = describe(&context.committed(shard), self.0);
+        context.reply(ticket, described);
         None
     }
 

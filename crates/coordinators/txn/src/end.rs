@@ -6,7 +6,7 @@ use milena_protocol::Str;
 
 use crate::shard::{After, TxnShard};
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, Turn, Write};
+use crate::{EPOCH_BUMP_FROM, ShardContext, Write};
 
 impl TxnShard {
     /// Prepares a commit or abort. If the producer's epoch is exhausted, it gets a new producer id.
@@ -42,9 +42,9 @@ impl TxnShard {
         ticket: Ticket<Result<Producer, ErrorCode>>,
         id: Str,
         transaction: &Transaction,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.abort(transaction, turn.now.wall.0) {
+        match self.abort(transaction, context.now.wall.0) {
             Ok(next) => {
                 reached("a producer that starts aborts what the one before left open");
                 let answer = Err(ErrorCode::ConcurrentTransactions);
@@ -52,7 +52,7 @@ impl TxnShard {
                 Some(write.after(After::Prepared(vec![id])))
             }
             Err(error) => {
-                turn.reply(ticket, Err(error));
+                context.reply(ticket, Err(error));
                 None
             }
         }

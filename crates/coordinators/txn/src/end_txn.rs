@@ -1,25 +1,25 @@
 //! EndTxn: a producer commits or aborts its transaction. v2: PRODUCER_FENCED. v5: the response has the producer's next epoch (KIP-890).
 
 use milena_base::{ErrorCode, Now, Plant, planted, reached};
-use milena_coordinator::{Front, Producer, Question, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{EndTxnRequest, EndTxnResponse, Refuse, Str};
 
 use crate::init_producer_id::producer_of;
 use crate::shard::{After, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, FENCED_FROM, Turn, Write, known_error};
+use crate::{EPOCH_BUMP_FROM, FENCED_FROM, ShardContext, Write, known_error};
 
 /// The first version that supports KIP-890 epoch bumps.
 const BUMPS_FROM: i16 = 5;
 
 impl Request<TxnShard> for EndTxnRequest {
-    fn ask<To>(self, front: &mut Front<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
-            return front.answer(to, self.refusal(ErrorCode::InvalidRequest));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidRequest));
         }
         let version = context.api_version;
-        let question = End {
+        let operation = End {
             id: self.transactional_id.detached(),
             producer: Producer {
                 id: self.producer_id,
@@ -32,7 +32,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 0
             },
         };
-        let shard = front.shard_of(&question.id);
+        let shard = dispatcher.shard_of(&operation.id);
         let answer = move |result: Result<Producer, ErrorCode>| match result {
             Ok(producer) => EndTxnResponse {
                 producer_id: producer.id,
@@ -44,7 +44,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 ..Default::default()
             },
         };
-        front.ask_then(to, shard, question, answer, now);
+        dispatcher.ask_then(to, shard, operation, answer, now);
     }
 }
 
@@ -64,16 +64,16 @@ enum Verdict {
     Prepare,
 }
 
-impl Question<TxnShard> for End {
+impl ShardOperation<TxnShard> for End {
     type Answer = Result<Producer, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
         ticket: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.next(shard, turn.now.wall.0) {
+        match self.next(shard, context.now.wall.0) {
             Ok((producer, None)) => Some(Write::new(Vec::new()).answer(ticket, Ok(producer))),
             Ok((producer, Some(next))) => {
                 let record = shard.record(self.id.clone(), next);
@@ -81,7 +81,7 @@ impl Question<TxnShard> for End {
                 Some(write.after(After::Prepared(vec![self.id])))
             }
             Err(error) => {
-                turn.reply(ticket, Err(error));
+                context.reply(ticket, Err(error));
                 None
             }
         }

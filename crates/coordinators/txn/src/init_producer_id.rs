@@ -2,20 +2,20 @@
 //! v6: two-phase commit.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Front, Producer, Question, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{InitProducerIdRequest, InitProducerIdResponse, Str};
 
 use crate::config::TxnConfig;
 use crate::shard::TxnShard;
 use crate::state::State;
 use crate::transaction::{NO_EPOCH, NO_TIMEOUT_MS, Transaction, is_exhausted};
-use crate::{Turn, Write, known_error};
+use crate::{ShardContext, Write, known_error};
 
 /// The first version that supports PRODUCER_FENCED.
 const FENCED_FROM: i16 = 4;
 
 impl Request<TxnShard> for InitProducerIdRequest {
-    fn ask<To>(self, front: &mut Front<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         let answer = move |result: Result<Producer, ErrorCode>| match result {
             Ok(producer) => InitProducerIdResponse {
                 producer_id: producer.id,
@@ -28,12 +28,12 @@ impl Request<TxnShard> for InitProducerIdRequest {
                 ..Default::default()
             },
         };
-        match Init::parse(self, &front.shared().config) {
-            Ok(question) => {
-                let shard = front.shard_of(&question.id);
-                front.ask_then(to, shard, question, answer, now);
+        match Init::parse(self, &dispatcher.shared().config) {
+            Ok(operation) => {
+                let shard = dispatcher.shard_of(&operation.id);
+                dispatcher.ask_then(to, shard, operation, answer, now);
             }
-            Err(error) => front.answer(to, answer(Err(error))),
+            Err(error) => dispatcher.answer(to, answer(Err(error))),
         }
     }
 }
@@ -78,26 +78,26 @@ impl Init {
     }
 }
 
-impl Question<TxnShard> for Init {
+impl ShardOperation<TxnShard> for Init {
     type Answer = Result<Producer, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
         ticket: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let Init {
             id,
             timeout_ms,
             expected,
         } = self;
-        let now_ms = turn.now.wall.0;
+        let now_ms = context.now.wall.0;
         let decided = match shard.transactions.get(&id).cloned() {
             Some(transaction) if transaction.state == State::Ongoing => {
                 match may_start(&transaction, expected) {
                     // The producer has to retry, until the transaction of the previous producer is aborted.
-                    Ok(()) => return shard.fence(ticket, id, &transaction, turn),
+                    Ok(()) => return shard.fence(ticket, id, &transaction, context),
                     Err(error) => Err(error),
                 }
             }
@@ -110,7 +110,7 @@ impl Question<TxnShard> for Init {
                 Some(Write::new(vec![shard.record(id, next)]).answer(ticket, answer))
             }
             Err(error) => {
-                turn.reply(ticket, Err(error));
+                context.reply(ticket, Err(error));
                 None
             }
         }

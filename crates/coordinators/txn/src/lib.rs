@@ -28,7 +28,7 @@ mod state;
 mod transaction;
 
 use milena_base::ErrorCode;
-use milena_coordinator::Front;
+use milena_coordinator::Dispatcher;
 
 pub use config::TxnConfig;
 pub use markers::{Markers, MarkersWritten};
@@ -44,9 +44,9 @@ pub use transaction::Transaction;
 
 /// The transaction coordinator of a node, with all partitions of `__transaction_state` that the node leads. After an [`Effect::Task`], the
 /// owner writes the [`Markers`] to all partitions, on any node, and then reports [`MarkersWritten`]. The same task can come again.
-pub type TxnCoordinator<To> = Front<TxnShard, To>;
+pub type TxnCoordinator<To> = Dispatcher<TxnShard, To>;
 
-pub(crate) type Turn<'a> = milena_coordinator::TurnOf<'a, TxnShard>;
+pub(crate) type ShardContext<'a> = milena_coordinator::ShardContextOf<'a, TxnShard>;
 pub(crate) type Write = milena_coordinator::WriteOf<TxnShard>;
 
 /// The first `transaction.version` in which each transaction has its own epoch (KIP-890).

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Front, Question, Request, RequestContext, Ticket};
+use milena_coordinator::{Dispatcher, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::list_transactions_response::TransactionState as Listed;
 use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse, Refuse, Str};
 use regex_lite::Regex;
@@ -12,18 +12,18 @@ use regex_lite::Regex;
 use crate::shard::{Transactions, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{Turn, Write};
+use crate::{ShardContext, Write};
 
 impl Request<TxnShard> for ListTransactionsRequest {
-    fn ask<To>(self, front: &mut Front<TxnShard, To>, to: To, _: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
         let (filter, unknown) = match Filter::parse(&self) {
             Ok(parsed) => parsed,
-            Err(error) => return front.answer(to, self.refusal(error)),
+            Err(error) => return dispatcher.answer(to, self.refusal(error)),
         };
         let list = List(Arc::new(filter));
-        let questions = front.runtime().led().map(|shard| (shard, list.clone()));
-        let questions = questions.collect();
-        front.ask_each(to, questions, |parts| answer(parts, unknown), now);
+        let operations = dispatcher.runtime().led().map(|shard| (shard, list.clone()));
+        let operations = operations.collect();
+        dispatcher.ask_each(to, operations, |parts| answer(parts, unknown), now);
     }
 }
 
@@ -51,17 +51,17 @@ fn answer(
 #[derive(Clone)]
 struct List(Arc<Filter>);
 
-impl Question<TxnShard> for List {
+impl ShardOperation<TxnShard> for List {
     type Answer = Result<Vec<Listed>, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
         ticket: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let listed = list(&turn.committed(shard), &self.0, turn.now.wall.0);
-        turn.reply(ticket, Ok(listed));
+        let listed = list(&context.committed(shard), &self.0, context.now.wall.0);
+        context.reply(ticket, Ok(listed));
         None
     }
 

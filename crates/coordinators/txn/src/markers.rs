@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, TopicPartition, reached};
-use milena_coordinator::{Marker, Producer, Question, Ticket};
+use milena_coordinator::{Marker, Producer, ShardOperation, Ticket};
 use milena_protocol::Str;
 
 use crate::init_producer_id::producer_of;
 use crate::shard::TxnShard;
-use crate::{Turn, Write};
+use crate::{ShardContext, Write};
 
 /// The markers to write for one transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,22 +36,22 @@ impl From<&Markers> for MarkersWritten {
     }
 }
 
-impl Question<TxnShard> for MarkersWritten {
+impl ShardOperation<TxnShard> for MarkersWritten {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
         ticket: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        turn.reply(ticket, Ok(()));
+        context.reply(ticket, Ok(()));
         let transaction = shard.transactions.get(&self.transactional_id)?;
         if !transaction.state.is_prepared() || producer_of(transaction) != self.producer {
             reached("the markers of a transaction are written once more after its end");
             return None;
         }
-        shard.complete(self.transactional_id, turn.now.wall.0)
+        shard.complete(self.transactional_id, context.now.wall.0)
     }
 
     fn refused(self, error: ErrorCode) -> Self::Answer {

@@ -14,7 +14,7 @@ use crate::markers::Markers;
 use crate::record::TxnRecord;
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, Turn, Write};
+use crate::{EPOCH_BUMP_FROM, ShardContext, Write};
 
 /// The metadata that the coordinator needs.
 pub trait Cluster {
@@ -106,14 +106,14 @@ impl TxnShard {
     }
 
     /// Gives the owner the task to write the markers of prepared transactions.
-    fn ask_for_markers(&self, ids: Vec<Str>, turn: &mut Turn<'_>) {
+    fn ask_for_markers(&self, ids: Vec<Str>, context: &mut ShardContext<'_>) {
         for id in ids {
             let transaction = self.transactions.get(&id);
             let Some(transaction) = transaction.filter(|t| t.state.is_prepared()) else {
                 continue;
             };
-            let markers = self.markers(id, transaction, turn.epoch);
-            turn.task(markers);
+            let markers = self.markers(id, transaction, context.epoch);
+            context.task(markers);
         }
     }
 
@@ -154,18 +154,18 @@ impl TxnShard {
         (!records.is_empty()).then(|| Write::new(records).divisible())
     }
 
-    fn schedule(&self, timer: Timer, turn: &mut Turn<'_>) {
+    fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
         let interval = match timer {
             Timer::AbortTimedOut => Duration::from_millis(self.shared.config.abort_interval_ms),
             Timer::Expire => Duration::from_millis(self.shared.config.expire_interval_ms),
             Timer::Prepared(_) => LOOK_AGAIN,
         };
-        turn.schedule(timer, turn.now.mono + interval);
+        context.schedule(timer, context.now.mono + interval);
     }
 
     /// Whether the current state of a transaction is committed.
-    fn is_committed(&self, id: &Str, turn: &Turn<'_>) -> bool {
-        turn.committed(self).get(id) == self.transactions.get(id)
+    fn is_committed(&self, id: &Str, context: &ShardContext<'_>) -> bool {
+        context.committed(self).get(id) == self.transactions.get(id)
     }
 }
 
@@ -192,21 +192,21 @@ impl Shard for TxnShard {
         }
     }
 
-    fn timer(&mut self, timer: Timer, turn: &mut Turn<'_>) -> Option<Write> {
+    fn timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
             Timer::AbortTimedOut => {
-                self.schedule(Timer::AbortTimedOut, turn);
-                self.abort_timed_out(turn.now.wall.0)
+                self.schedule(Timer::AbortTimedOut, context);
+                self.abort_timed_out(context.now.wall.0)
             }
             Timer::Expire => {
-                self.schedule(Timer::Expire, turn);
-                self.expire(turn.now.wall.0)
+                self.schedule(Timer::Expire, context);
+                self.expire(context.now.wall.0)
             }
             Timer::Prepared(id) => {
-                if self.is_committed(&id, turn) {
-                    self.ask_for_markers(vec![id], turn);
+                if self.is_committed(&id, context) {
+                    self.ask_for_markers(vec![id], context);
                 } else {
-                    self.schedule(Timer::Prepared(id), turn);
+                    self.schedule(Timer::Prepared(id), context);
                 }
                 None
             }
@@ -217,18 +217,18 @@ impl Shard for TxnShard {
         &mut self,
         after: After,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let ids = match (after, result) {
             (After::Prepared(ids), Ok(())) => {
-                self.ask_for_markers(ids, turn);
+                self.ask_for_markers(ids, context);
                 return None;
             }
             (After::Completed(_), Ok(())) => return None,
             (After::Completed(id), Err(ErrorCode::RequestTimedOut))
                 if planted(Plant::Kafka10080) =>
             {
-                return self.complete(id, turn.now.wall.0);
+                return self.complete(id, context.now.wall.0);
             }
             // The records may still be committed later.
             (After::Prepared(ids), Err(_)) => {
@@ -245,7 +245,7 @@ impl Shard for TxnShard {
                 continue;
             };
             if transaction.state.is_prepared() {
-                self.schedule(Timer::Prepared(id), turn);
+                self.schedule(Timer::Prepared(id), context);
             } else if transaction.state == State::Ongoing && planted(Plant::Kafka9666) {
                 transaction.producer_epoch += 1;
             }
@@ -266,9 +266,9 @@ impl Shard for TxnShard {
 
     fn end_transaction(&mut self, _producer_id: i64, _committed: bool) {}
 
-    fn loaded(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
-        self.schedule(Timer::AbortTimedOut, turn);
-        self.schedule(Timer::Expire, turn);
+    fn loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+        self.schedule(Timer::AbortTimedOut, context);
+        self.schedule(Timer::Expire, context);
         let prepared = self
             .transactions
             .iter()
@@ -281,7 +281,7 @@ impl Shard for TxnShard {
         (!ids.is_empty()).then(|| Write::new(Vec::new()).after(After::Prepared(ids)))
     }
 
-    fn unloaded(&mut self, _: &mut Turn<'_>) {}
+    fn unloaded(&mut self, _: &mut ShardContext<'_>) {}
 
     fn snapshot(&self) -> Transactions {
         self.transactions.clone()

@@ -33,7 +33,7 @@ impl<K: Clone + Ord, V: Default> Recent<K, V> {
     pub fn get(&mut self, key: &K, now: Instant) -> &mut V {
         self.forget(now);
         if self.young.len() >= self.most / 2 && !self.young.contains_key(key) {
-            self.turn(now);
+            self.rotate(now);
         }
         if !self.young.contains_key(key) {
             let known = self.old.remove_entry(key);
@@ -46,11 +46,11 @@ impl<K: Clone + Ord, V: Default> Recent<K, V> {
     /// Evicts unused entries when due. If it is called periodically, all idle entries are eventually evicted.
     pub fn forget(&mut self, now: Instant) {
         if now.since(self.turned) >= self.keep {
-            self.turn(now);
+            self.rotate(now);
         }
     }
 
-    fn turn(&mut self, now: Instant) {
+    fn rotate(&mut self, now: Instant) {
         self.old = std::mem::take(&mut self.young);
         self.turned = now;
     }

@@ -164,7 +164,7 @@ fn bytes_are_bounded_but_the_first_batch_always_comes() {
 }
 
 #[test]
-fn what_left_the_page_cache_is_sent_whole_and_in_its_turn() {
+fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
     let home = Home::new();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);

@@ -139,12 +139,12 @@ fn transactions_are_seen_whole_or_not_at_all_and_a_zombie_is_fenced() {
     config.set("transactional.id", "writer");
     let writer = producer(&config);
     writer.init_transactions(WITHIN).expect("it has an epoch");
-    for turn in 0..6 {
+    for round in 0..6 {
         writer.begin_transaction().expect("it begins");
         for number in 0..10 {
-            send(&writer, "ledger", turn * 10 + number);
+            send(&writer, "ledger", round * 10 + number);
         }
-        match turn % 2 {
+        match round % 2 {
             0 => writer.commit_transaction(WITHIN).expect("committed"),
             _ => writer.abort_transaction(WITHIN).expect("aborted"),
         }

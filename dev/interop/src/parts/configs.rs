@@ -34,27 +34,27 @@ const NODE: [(&str, &str); 5] = [
 ];
 
 pub fn run() -> Result<(), String> {
-    let mut questions = Questions::start(&[])?;
-    table(&mut questions)?;
-    values(&mut questions)?;
-    checks(&mut questions)?;
-    settings(&mut questions)?;
-    starts(&mut questions)?;
-    questions.finish()?;
+    let mut comparer = Comparer::start(&[])?;
+    table(&mut comparer)?;
+    values(&mut comparer)?;
+    checks(&mut comparer)?;
+    settings(&mut comparer)?;
+    starts(&mut comparer)?;
+    comparer.finish()?;
     live::run()
 }
 
 /// The pipe to the Java program.
-struct Questions {
+struct Comparer {
     child: Child,
     out: BufWriter<std::process::ChildStdin>,
 }
 
-impl Questions {
-    fn start(arguments: &[&str]) -> Result<Questions, String> {
+impl Comparer {
+    fn start(arguments: &[&str]) -> Result<Comparer, String> {
         let mut child = java::start("Configs", java::KAFKA, arguments)?;
         let pipe = child.stdin.take().ok_or("no pipe to java")?;
-        Ok(Questions {
+        Ok(Comparer {
             child,
             out: BufWriter::new(pipe),
         })
@@ -140,10 +140,10 @@ fn configs(pairs: &[(&str, &str)]) -> ConfigValues {
 }
 
 /// Compares each key's type, default, importance, internal flag, update mode and synonyms.
-fn table(questions: &mut Questions) -> Result<(), String> {
+fn table(comparer: &mut Comparer) -> Result<(), String> {
     for (scope, name) in SCOPES {
         for key in keys(scope).iter().filter(|key| !is_own(key.name)) {
-            questions.ask(&["key", name, key.name], &row(key))?;
+            comparer.ask(&["key", name, key.name], &row(key))?;
         }
     }
     Ok(())
@@ -181,7 +181,7 @@ fn row(key: &Key) -> String {
 }
 
 /// Tests every key with values of every type, and with values around each bound of its validator.
-fn values(questions: &mut Questions) -> Result<(), String> {
+fn values(comparer: &mut Comparer) -> Result<(), String> {
     const TEXTS: [&str; 40] = [
         "",
         " ",
@@ -242,7 +242,7 @@ fn values(questions: &mut Questions) -> Result<(), String> {
                         Ok(value) => format!("ok {}", value.to_text()),
                         Err(invalid) => invalid.0,
                     };
-                    questions.ask(&[verb, name, key.name, &escape(&text)], &answer)?;
+                    comparer.ask(&[verb, name, key.name, &escape(&text)], &answer)?;
                 }
             }
         }
@@ -414,7 +414,7 @@ const CHECKS: &[Case] = {
     ]
 };
 
-fn checks(questions: &mut Questions) -> Result<(), String> {
+fn checks(comparer: &mut Comparer) -> Result<(), String> {
     let config = node(&[])?;
     let context = Context {
         config: &config,
@@ -436,7 +436,7 @@ fn checks(questions: &mut Questions) -> Result<(), String> {
             Ok(()) => "ok".into(),
             Err(refused) => refused.to_string(),
         };
-        questions.ask(
+        comparer.ask(
             &["check", kind.name(), name, &pairs(&old), &pairs(&whole)],
             &answer,
         )?;
@@ -451,7 +451,7 @@ fn changes(new: &ConfigValues) -> alter::ConfigChanges {
 }
 
 /// Compares the effective settings that result from node properties and topic overrides.
-fn settings(questions: &mut Questions) -> Result<(), String> {
+fn settings(comparer: &mut Comparer) -> Result<(), String> {
     type Pairs = &'static [(&'static str, &'static str)];
     let cases: [(Pairs, Pairs); 6] = [
         (&[], &[]),
@@ -502,7 +502,7 @@ fn settings(questions: &mut Questions) -> Result<(), String> {
             .iter()
             .map(|(key, value)| format!("{key}={value}"))
             .collect();
-        questions.ask(
+        comparer.ask(
             &[
                 "settings",
                 &pairs(given.iter().copied()),
@@ -691,7 +691,7 @@ const STARTS: &[&[(&str, &str)]] = &[
     &[("metadata.log.dir", "/m"), ("log.dir", "/a")],
 ];
 
-fn starts(questions: &mut Questions) -> Result<(), String> {
+fn starts(comparer: &mut Comparer) -> Result<(), String> {
     for case in STARTS {
         let mut all: BTreeMap<&str, &str> = NODE.into_iter().collect();
         for (key, value) in *case {
@@ -703,7 +703,7 @@ fn starts(questions: &mut Questions) -> Result<(), String> {
         let properties: Properties = all.iter().map(|(key, value)| (*key, *value)).collect();
         let starts = NodeConfig::from_properties(&properties).is_ok();
         let answer = if starts { "starts" } else { "refused" };
-        questions.ask(&["start", &pairs(all)], answer)?;
+        comparer.ask(&["start", &pairs(all)], answer)?;
     }
     Ok(())
 }

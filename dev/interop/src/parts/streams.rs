@@ -37,7 +37,7 @@ const IN_TIME: Duration = Duration::from_secs(180);
 const SETTINGS: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
                         group.streams.initial.rebalance.delay.ms=500\n";
 /// The `kafka-streams-groups` commands that run while the application is active.
-const QUESTIONS: &[&str] = &[
+const COMMANDS: &[&str] = &[
     "--list --state",
     "--describe --group words --state --verbose",
     "--describe --group words --members",
@@ -158,16 +158,16 @@ fn compare_tools(place: &Place) -> Result<(), String> {
         lines.sort();
         lines
     };
-    for question in QUESTIONS {
+    for command in COMMANDS {
         let words = ["--bootstrap-server", &bootstrap].into_iter();
-        let words: Vec<&str> = words.chain(question.split(' ')).collect();
+        let words: Vec<&str> = words.chain(command.split(' ')).collect();
         let theirs = kafka.run(tool, &words, "")?;
         let ours = Command::new(milena()?).arg(tool).args(&words).output();
         let ours = ours.map_err(|e| e.to_string())?;
         let said = String::from_utf8_lossy(&ours.stdout);
         if sorted(&theirs.out) != sorted(&said) {
             return Err(format!(
-                "{tool} {question}: Kafka's tool says\n{}{}\nours\n{said}{}",
+                "{tool} {command}: Kafka's tool says\n{}{}\nours\n{said}{}",
                 theirs.out,
                 theirs.err,
                 String::from_utf8_lossy(&ours.stderr)
@@ -176,7 +176,7 @@ fn compare_tools(place: &Place) -> Result<(), String> {
     }
     println!(
         "  {tool}: {} answers as Kafka's tool gives them",
-        QUESTIONS.len()
+        COMMANDS.len()
     );
     Ok(())
 }

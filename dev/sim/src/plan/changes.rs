@@ -20,8 +20,8 @@ pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
         let trim = Kind::Trim { quarters };
         add(faults, prng.below(FAULTY), Pick::Controller, trim);
     }
-    for turn in 0..1 + prng.below(3) {
-        let at = 5 * SECOND + turn * FAULTY / 4 + prng.below(FAULTY / 6);
+    for round in 0..1 + prng.below(3) {
+        let at = 5 * SECOND + round * FAULTY / 4 + prng.below(FAULTY / 6);
         let topic = topics[prng.below(1 + u64::from(shape.compacts)) as usize];
         if prng.chance(3, 4) {
             let down = SECOND + prng.below(3 * SECOND);

@@ -123,13 +123,13 @@ fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 /// All nodes and clients authenticate, and one client's ACLs change.
 fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.logs_in = true;
-    for turn in 0..2 + prng.below(10) {
+    for round in 0..2 + prng.below(10) {
         faults.push(Fault {
             at: prng.below(FAULTY),
             on: None,
             pick: Pick::Controller,
             kind: Kind::Permit {
-                may_see: turn % 2 == 0,
+                may_see: round % 2 == 0,
             },
         });
     }
@@ -150,7 +150,7 @@ fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
             pick: Pick::Controller,
             kind: Kind::Reorder {
                 partition: prng.next_u64(),
-                turn: 1 + prng.below(2) as usize,
+                rotation: 1 + prng.below(2) as usize,
             },
         });
     }
@@ -210,8 +210,8 @@ fn last_standing(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 fn relapse(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.bursts = true;
     shape.in_flight_max = 5;
-    for turn in 0..3 {
-        let at = turn * FAULTY / 3 + prng.below(FAULTY / 6);
+    for round in 0..3 {
+        let at = round * FAULTY / 3 + prng.below(FAULTY / 6);
         let pick = Pick::Node(prng.below(shape.nodes.len() as u64) as usize);
         let first = goes(SECOND + prng.below(2 * SECOND), prng);
         let back = at + first.time() + prng.below(3 * SECOND);
@@ -260,8 +260,8 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.in_flight_max = 5;
     shape.flushed = false;
     shape.small_segments = false;
-    for turn in 1..4 {
-        let at = turn * FAULTY / 4 + prng.below(FAULTY / 12);
+    for round in 1..4 {
+        let at = round * FAULTY / 4 + prng.below(FAULTY / 12);
         let mut add = |at, on, pick, kind| faults.push(Fault { at, on, pick, kind });
         let (down, at_call) = (prng.below(SECOND), None);
         let node = prng.below(shape.nodes.len() as u64) as usize;
@@ -284,8 +284,8 @@ fn repeats(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     // Before KIP-890, a delayed EndTxn can complete the next transaction.
     shape.adds_implicitly = true;
     shape.is_hasty = true;
-    for turn in 0..4 {
-        let at = turn * FAULTY / 4 + prng.below(SECOND);
+    for round in 0..4 {
+        let at = round * FAULTY / 4 + prng.below(SECOND);
         let time = LATE + prng.below(SECOND);
         faults.extend(shape.brokers().into_iter().map(|node| Fault {
             at,

@@ -100,8 +100,8 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
         value: "250",
     };
     add(faults, 0, 0, tiny);
-    for turn in 0..2 {
-        let at = 2 * SECOND + turn * FAULTY / 2 + prng.below(2 * SECOND);
+    for round in 0..2 {
+        let at = 2 * SECOND + round * FAULTY / 2 + prng.below(2 * SECOND);
         let node = a_broker(shape, prng);
         let time = 4 * SECOND + prng.below(3 * SECOND);
         let alone = Kind::Isolate {

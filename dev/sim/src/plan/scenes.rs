@@ -91,8 +91,8 @@ fn to_and_fro(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let mut faults: Vec<Fault> = all_rest.collect();
     let partition = prng.next_u64();
     // With three replicas, that is a full rotation.
-    for (turn, after) in [(1, 100 * MILLI), (2, 500 * MILLI)] {
-        let order = Kind::Reorder { partition, turn };
+    for (rotation, after) in [(1, 100 * MILLI), (2, 500 * MILLI)] {
+        let order = Kind::Reorder { partition, rotation };
         let after = after + prng.below(300 * MILLI);
         faults.push(some(at + after, None, Pick::Controller, order));
     }

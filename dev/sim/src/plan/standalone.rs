@@ -76,8 +76,8 @@ fn unknown_epoch(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         // The pause is shorter than `replica.lag.time.max.ms`, so all replicas stay in the ISR.
         let pause = |node| on_node(at, node, Kind::Rest { time: 2 * SECOND });
         faults.extend(shape.brokers().into_iter().map(pause));
-        for (turn, after) in [(1, 700 * MILLI), (2, 1400 * MILLI)] {
-            let reorder = Kind::Reorder { partition: 0, turn };
+        for (rotation, after) in [(1, 700 * MILLI), (2, 1400 * MILLI)] {
+            let reorder = Kind::Reorder { partition: 0, rotation };
             faults.push(on_node(at + after + prng.below(200 * MILLI), 0, reorder));
         }
     }
@@ -114,7 +114,7 @@ fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             0,
             Kind::Reorder {
                 partition: 0,
-                turn: 1,
+                rotation: 1,
             },
         ),
         on_node(at, last, Kind::Restart { down: 14 * SECOND }),

@@ -202,9 +202,9 @@ fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let at = SECOND + round * 4 * SECOND + prng.below(SECOND);
         faults.push(interruption(at, upload_step(prng), shape, prng));
         if prng.chance(1, 2) {
-            let (partition, turn) = (prng.next_u64(), 1 + prng.below(2) as usize);
+            let (partition, rotation) = (prng.next_u64(), 1 + prng.below(2) as usize);
             faults.push(Fault {
-                kind: Kind::Reorder { partition, turn },
+                kind: Kind::Reorder { partition, rotation },
                 ..interruption(at + 2 * SECOND, upload_step(prng), shape, prng)
             });
         }
@@ -302,10 +302,10 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             _ => Kind::Replace { down },
         };
         faults.push(timed(at, node, kind));
-        let (partition, turn) = (prng.next_u64(), 1 + prng.below(2) as usize);
+        let (partition, rotation) = (prng.next_u64(), 1 + prng.below(2) as usize);
         let later = at + 6 * SECOND;
         faults.push(timed(later, node, Kind::Move { partition }));
-        faults.push(timed(later, node, Kind::Reorder { partition, turn }));
+        faults.push(timed(later, node, Kind::Reorder { partition, rotation }));
         if prng.chance(1, 2) {
             faults.push(interruption(at + down, Sign::Offloads, shape, prng));
         }

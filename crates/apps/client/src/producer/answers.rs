@@ -94,7 +94,7 @@ impl Producer {
         if code == ErrorCode::MessageTooLarge && self.split(tp, id) {
             return;
         }
-        if self.is_out_of_turn(tp, id, code) {
+        if self.is_out_of_sequence(tp, id, code) {
             self.retry_uncounted(tp, id)
         } else {
             self.fail(tp, id, error)
@@ -102,7 +102,7 @@ impl Producer {
     }
 
     /// Whether a batch was rejected only because an earlier batch was, or because the producer id has changed since.
-    fn is_out_of_turn(&self, tp: &TopicPartition, id: u64, code: ErrorCode) -> bool {
+    fn is_out_of_sequence(&self, tp: &TopicPartition, id: u64, code: ErrorCode) -> bool {
         let sequence = matches!(
             code,
             ErrorCode::OutOfOrderSequenceNumber

@@ -84,7 +84,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         "ACLs",
         html! {
             h2 { "Check access" }
-            (question(&visit))
+            (access_form(&visit))
             @if let Some(verdict) = verdict { (verdict) }
             h2 { "All ACLs" }
             (search(PAGE.path, "Search", field("Principal or resource", "find", visit.field("find"), "contains")))
@@ -145,7 +145,7 @@ fn operations() -> Vec<(&'static str, &'static str)> {
     named.map(|name| (name, name)).collect()
 }
 
-fn question(visit: &Visit) -> Markup {
+fn access_form(visit: &Visit) -> Markup {
     let fields = html! {
         (field("User", "who", visit.field("who"), "alice"))
         (choice("Operation", "operation", &operations(), visit.field("operation")))

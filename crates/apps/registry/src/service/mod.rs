@@ -51,7 +51,7 @@ struct Service {
     /// How the topic names this node while it is the writer.
     identity: Writer,
     /// Held from the decision about a change until its records have been replayed.
-    turn: Mutex<()>,
+    write_lock: Mutex<()>,
     peers: milena_http_client::Client,
     evaluations: Arc<Semaphore>,
     reads: Arc<Semaphore>,
@@ -97,7 +97,7 @@ impl Registry {
             }),
             store: Store::start(settings.clone()).map_err(failed)?,
             logins: Logins::new(users),
-            turn: Mutex::new(()),
+            write_lock: Mutex::new(()),
             evaluations: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             reads: Arc::new(Semaphore::new(EVALUATIONS_MAX)),
             large_bodies: Semaphore::new(LARGE_BODIES_MAX),

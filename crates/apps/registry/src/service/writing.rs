@@ -84,7 +84,7 @@ impl Service {
                 sleep(RETRY_PAUSE / 5).await;
                 continue;
             }
-            let _turn = self.turn.lock().await;
+            let _write_guard = self.write_lock.lock().await;
             let latest = self.store.current();
             if latest.next_offset != snapshot.next_offset {
                 if latest.writer != writer || latest.next_offset < snapshot.next_offset {

@@ -133,7 +133,7 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
 
 /// Prompts for confirmation. Nothing is removed without it.
 fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> {
-    let question: &dyn Display = if entries.is_empty() {
+    let prompt: &dyn Display = if entries.is_empty() {
         &format!("Are you sure you want to delete all ACLs for resource filter `{pattern}`?")
     } else {
         &format!(
@@ -141,7 +141,7 @@ fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> 
             lines(entries)
         )
     };
-    out(format_args!("{question} (y/n)\n"));
+    out(format_args!("{prompt} (y/n)\n"));
     let mut answer = String::new();
     match std::io::stdin().read_line(&mut answer) {
         Ok(1..) => Ok(answer.trim().eq_ignore_ascii_case("y")),

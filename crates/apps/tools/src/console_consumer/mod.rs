@@ -204,8 +204,8 @@ async fn one(
             return Err(ended);
         }
         // Poll briefly, so that a signal is handled promptly.
-        let turn = Instant::now() + Duration::from_millis(100);
-        let until = deadline.map_or(turn, |deadline| deadline.min(turn));
+        let poll_deadline = Instant::now() + Duration::from_millis(100);
+        let until = deadline.map_or(poll_deadline, |deadline| deadline.min(poll_deadline));
         let failed = |error: Error| Ended::Failed(say::with_exception(&error));
         if let Some(record) = consumer.next(until).await.map_err(failed)? {
             return match printer.write(record, out).await {

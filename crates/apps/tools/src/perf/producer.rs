@@ -302,7 +302,7 @@ async fn measure(
             measured.all.silence();
             measured.steady = Some(Stats::new(left, plan.interval, true, Instant::now()));
         }
-        wait_for_turn(&mut producer, &mut measured, &plan, at).await?;
+        throttle(&mut producer, &mut measured, &plan, at).await?;
         let (key, value) = plan.content.next(at);
         let sent = start.elapsed().as_micros() as u64;
         let record = Record {
@@ -348,7 +348,7 @@ fn print_summary(measured: &mut Measured) {
 }
 
 /// Waits until `--throughput` allows record number `at`. Batches are sent meanwhile.
-async fn wait_for_turn(
+async fn throttle(
     producer: &mut Producer,
     measured: &mut Measured,
     plan: &Plan,

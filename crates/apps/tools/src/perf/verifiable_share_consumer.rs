@@ -187,14 +187,14 @@ async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), 
 }
 
 /// Each record's index in the pattern, if it differs from the index given by its offset.
-type Turns = BTreeMap<(TopicPartition, i64), usize>;
+type PatternPositions = BTreeMap<(TopicPartition, i64), usize>;
 
 async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
     let reader = say::Reader::new();
-    let mut turns = Turns::new();
+    let mut positions = PatternPositions::new();
     let mut acknowledged = 0;
     let mut stopped = false;
     while acknowledged < plan.count && !stopped {
@@ -215,7 +215,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
         let batch = batch.map_err(stop)?;
         if !batch.is_empty() {
             print_batch(&batch, plan.verbose);
-            acknowledge(&mut consumer, &batch, &plan.pattern, &mut turns);
+            acknowledge(&mut consumer, &batch, &plan.pattern, &mut positions);
             if plan.commits {
                 consumer.commit().await.map_err(stop)?;
             }
@@ -240,16 +240,16 @@ fn acknowledge(
     consumer: &mut ShareConsumer,
     batch: &[Delivery],
     pattern: &[Acknowledge],
-    turns: &mut Turns,
+    positions: &mut PatternPositions,
 ) {
     for delivery in batch.iter().filter(|_| !pattern.is_empty()) {
         let record = &delivery.record;
         let key = ((record.topic.clone(), record.partition), record.offset);
         let first = record.offset as usize % pattern.len();
-        let turn = turns.remove(&key).unwrap_or(first);
-        let what = pattern[turn];
+        let position = positions.remove(&key).unwrap_or(first);
+        let what = pattern[position];
         if what == Acknowledge::Renew {
-            turns.insert(key, (turn + 1) % pattern.len());
+            positions.insert(key, (position + 1) % pattern.len());
         }
         consumer.acknowledge(delivery, what);
     }

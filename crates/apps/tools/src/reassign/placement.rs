@@ -40,7 +40,7 @@ pub fn propose(
                 candidates.len()
             )));
         }
-        let order = in_turn(candidates);
+        let order = alternate_racks(candidates);
         let start = start();
         for partition in 0..partitions.len() {
             let picked = pick(&order, partition, replicas, start);
@@ -51,7 +51,7 @@ pub fn propose(
 }
 
 /// The brokers in the given order, or alternating between the racks.
-fn in_turn(candidates: &[Candidate]) -> Vec<Candidate> {
+fn alternate_racks(candidates: &[Candidate]) -> Vec<Candidate> {
     let mut racks: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for (id, rack) in candidates {
         match rack {

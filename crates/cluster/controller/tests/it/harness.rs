@@ -146,7 +146,7 @@ impl Harness {
                     decisions.push(decision);
                 }
                 self.notices.extend(self.controller.take_notice());
-                if !self.answer_questions() {
+                if !self.serve_queries() {
                     break;
                 }
             }
@@ -157,16 +157,16 @@ impl Harness {
     }
 
     /// Responds to the controller's log end queries. Returns whether there were any.
-    fn answer_questions(&mut self) -> bool {
-        let questions = self.controller.take_log_end_queries();
-        for question in &questions {
-            let asked = question.partitions.iter();
-            let asked = asked.filter(|_| !self.mute.contains(&question.broker));
-            let ends = asked.map(|a| (a.id, self.log_end(question.broker, a.id)));
+    fn serve_queries(&mut self) -> bool {
+        let queries = self.controller.take_log_end_queries();
+        for query in &queries {
+            let asked = query.partitions.iter();
+            let asked = asked.filter(|_| !self.mute.contains(&query.broker));
+            let ends = asked.map(|a| (a.id, self.log_end(query.broker, a.id)));
             let ends = ends.collect();
-            self.controller.on_log_ends(question, &ends, self.now);
+            self.controller.on_log_ends(query, &ends, self.now);
         }
-        !questions.is_empty()
+        !queries.is_empty()
     }
 
     /// The end of a broker's log. It stays the same until the broker registers again.

@@ -83,7 +83,7 @@ impl Kafka {
         self.role == Role::Candidate
     }
 
-    fn question(&self, own: i32) -> RaftRequest {
+    fn vote_request(&self, own: i32) -> RaftRequest {
         let partition = vote_request::PartitionData {
             replica_epoch: self.epoch,
             replica_id: self.id,
@@ -229,7 +229,7 @@ impl Quorum {
         let event = Event::Request {
             token: self.now,
             version: 2,
-            request: self.kafka.question(self.own),
+            request: self.kafka.vote_request(self.own),
         };
         self.mail.push_back((self.now + 1, event));
     }

@@ -170,9 +170,9 @@ fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: 
 
 #[test]
 fn founding_survives_a_crash_at_each_request() {
-    let (questions, _) = effort();
-    assert!(questions > 10);
-    for nth in 0..questions {
+    let (requests, _) = effort();
+    assert!(requests > 10);
+    for nth in 0..requests {
         for (is_carried_out, comes_back_first) in
             [(false, false), (false, true), (true, false), (true, true)]
         {
@@ -216,8 +216,8 @@ fn founding_survives_a_power_cut_at_each_write() {
 
 #[test]
 fn another_node_may_start_between_any_two_requests() {
-    let (questions, _) = effort();
-    for nth in 0..questions {
+    let (requests, _) = effort();
+    for nth in 0..requests {
         let (zookeeper, second) = (zookeeper(), Rc::new(Machine::new(2)));
         let (other, visits) = (second.clone(), Rc::new(RefCell::new(None)));
         let kept = visits.clone();

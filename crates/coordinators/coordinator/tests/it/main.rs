@@ -1,4 +1,4 @@
-//! Tests `Front` with a toy shard that stores a table of numbers.
+//! Tests `Dispatcher` with a toy shard that stores a table of numbers.
 
 mod load;
 mod toy;
@@ -8,7 +8,7 @@ use std::any::Any;
 use load::read_all;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 use milena_coordinator::{
-    Batch, Effect, Event, Front, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer,
+    Batch, Effect, Event, Dispatcher, KeyValue, LoadedRecord, LogEnd, Marker, Payload, Producer,
     Response, build_batch,
 };
 use milena_records::{Codec, Compression};
@@ -26,7 +26,7 @@ enum Seen {
 }
 
 struct Bench {
-    front: Front<Toy, u64>,
+    dispatcher: Dispatcher<Toy, u64>,
     asked: u64,
     now_ms: u64,
 }
@@ -34,7 +34,7 @@ struct Bench {
 impl Bench {
     fn new() -> Bench {
         Bench {
-            front: Front::new((), 50, Prng::new(1)),
+            dispatcher: Dispatcher::new((), 50, Prng::new(1)),
             asked: 0,
             now_ms: 0,
         }
@@ -53,18 +53,18 @@ impl Bench {
     }
 
     fn step(&mut self, event: Event) -> Vec<Seen> {
-        self.front.step(event, self.now());
+        self.dispatcher.step(event, self.now());
         self.seen()
     }
 
     fn ask(&mut self, ask: Ask) -> (u64, Vec<Seen>) {
         self.asked += 1;
-        self.front.ask(self.asked, SHARD, ask, self.now());
+        self.dispatcher.ask(self.asked, SHARD, ask, self.now());
         (self.asked, self.seen())
     }
 
     fn seen(&mut self) -> Vec<Seen> {
-        let effects = std::iter::from_fn(|| self.front.poll());
+        let effects = std::iter::from_fn(|| self.dispatcher.poll());
         let seen = effects.map(|effect| match effect {
             Effect::Answer { to, answer } => answered(to, answer),
             Effect::LargeAnswer { to, answer } => answered(to, answer.make()),
@@ -260,7 +260,7 @@ fn the_follow_up_action_runs_before_the_next_request() {
     });
     assert_eq!(out.len(), 1);
     assert_eq!(
-        bench.front.runtime().peek(SHARD).unwrap().0.failures,
+        bench.dispatcher.runtime().peek(SHARD).unwrap().0.failures,
         [ErrorCode::KafkaStorageError]
     );
 }
@@ -288,7 +288,7 @@ fn responses_time_out_and_timers_fire() {
     let (_, out) = bench.ask(Ask::Alarm(7000));
     assert_eq!(out, []);
     assert_eq!(
-        bench.front.next_deadline(),
+        bench.dispatcher.next_deadline(),
         Some(Instant::from_millis(5000))
     );
     bench.now_ms = 4999;
@@ -297,7 +297,7 @@ fn responses_time_out_and_timers_fire() {
     let late = Answer::Failed(ErrorCode::CoordinatorNotAvailable);
     assert_eq!(bench.step(Event::Tick), [reply(put, late)]);
     assert_eq!(
-        bench.front.next_deadline(),
+        bench.dispatcher.next_deadline(),
         Some(Instant::from_millis(7000))
     );
     // A timer waits for the append in progress.
@@ -344,7 +344,7 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
     assert_eq!(bench.committed(2), []);
     let (late, out) = bench.ask(Ask::Get("a"));
     assert_eq!(out, [reply(late, gone())]);
-    assert_eq!(bench.front.next_deadline(), None);
+    assert_eq!(bench.dispatcher.next_deadline(), None);
 }
 
 #[test]
@@ -412,7 +412,7 @@ fn a_shard_that_fails_to_load_is_not_served() {
         result,
     });
     assert_eq!(
-        bench.front.runtime().availability(SHARD),
+        bench.dispatcher.runtime().availability(SHARD),
         Err(ErrorCode::NotCoordinator)
     );
 }
@@ -430,28 +430,28 @@ fn a_response_combines_several_shards_in_request_order() {
         Answer::Value(Some(values.fold(0, |all, value| all * 10 + value)))
     };
     // The first waits for its records, the second completes immediately, and the third's shard is not led here.
-    let questions = vec![
+    let operations = vec![
         (SHARD, Ask::Put("a", 1)),
         (SHARD, Ask::Get("a")),
         (SHARD + 1, Ask::Get("a")),
     ];
-    bench.front.ask_each(7, questions, join, now);
+    bench.dispatcher.ask_each(7, operations, join, now);
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     assert_eq!(bench.appended(0), []);
     let whole = Answer::Value(Some(100 - 1));
     assert_eq!(bench.committed(1), [reply(7, whole)]);
-    let questions = vec![(SHARD, Ask::Get("a")), (SHARD, Ask::Get("b"))];
-    bench.front.ask_each_large(8, questions, join, now);
+    let operations = vec![(SHARD, Ask::Get("a")), (SHARD, Ask::Get("b"))];
+    bench.dispatcher.ask_each_large(8, operations, join, now);
     assert_eq!(bench.seen(), [reply(8, Answer::Value(Some(10)))]);
     // With no operations, the response is sent immediately.
-    bench.front.ask_each(8, Vec::<(i32, Ask)>::new(), join, now);
+    bench.dispatcher.ask_each(8, Vec::<(i32, Ask)>::new(), join, now);
     assert_eq!(bench.seen(), [reply(8, Answer::Value(Some(0)))]);
 }
 
 #[test]
 fn a_notification_produces_no_response() {
     let mut bench = Bench::active();
-    bench.front.tell_all(&Ask::Put("a", 1), bench.now());
+    bench.dispatcher.tell_all(&Ask::Put("a", 1), bench.now());
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     bench.appended(0);
     assert_eq!(bench.committed(1), []);
@@ -469,14 +469,14 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
     };
     let mut bench = Bench::active();
     bench.ask(Ask::Put("a", 1));
-    bench.front.end_transaction(70, SHARD, marker, bench.now());
+    bench.dispatcher.end_transaction(70, SHARD, marker, bench.now());
     assert_eq!(bench.seen(), []);
     let end = Seen::Append(Epoch(1), Batch::Marker(marker));
     assert_eq!(bench.appended(0), [end]);
     assert_eq!(bench.appended(1), []);
     let out = bench.committed(2);
     assert_eq!(out.last(), Some(&Seen::Ended(70, ErrorCode::None)));
-    bench.front.end_transaction(71, 9, marker, bench.now());
+    bench.dispatcher.end_transaction(71, 9, marker, bench.now());
     assert_eq!(bench.seen(), [Seen::Ended(71, ErrorCode::NotCoordinator)]);
 }
 

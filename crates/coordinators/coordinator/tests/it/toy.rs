@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use milena_base::{ErrorCode, Offset};
 use milena_coordinator::{
-    KeyValue, Options, Question, Response, Shard, Ticket, TurnOf, Write, WriteOf,
+    KeyValue, Options, ShardOperation, Response, Shard, Ticket, ShardContextOf, Write, WriteOf,
 };
 use milena_protocol::{EncodeError, Writer};
 
-type Turn<'a> = TurnOf<'a, Toy>;
+type ShardContext<'a> = ShardContextOf<'a, Toy>;
 
 #[derive(Debug, Default)]
 pub struct Toy {
@@ -66,14 +66,14 @@ impl Response for Answer {
     fn set_throttle_time_ms(&mut self, _: i32) {}
 }
 
-impl Question<Toy> for Ask {
+impl ShardOperation<Toy> for Ask {
     type Answer = Answer;
 
     fn decide(
         self,
         shard: &mut Toy,
         ticket: Ticket<Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<WriteOf<Toy>> {
         let write = match self {
             Ask::Put(key, value) => Write::new(vec![put(key, value)]),
@@ -88,8 +88,8 @@ impl Question<Toy> for Ask {
             Ask::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).after(key.to_string()),
             Ask::Unwritable => Write::new(vec![put("unwritable", 0)]),
             Ask::Get(key) => {
-                let value = turn.committed(shard).get(key).copied();
-                turn.reply(ticket, Answer::Value(value));
+                let value = context.committed(shard).get(key).copied();
+                context.reply(ticket, Answer::Value(value));
                 return None;
             }
             Ask::Newest(key) => {
@@ -97,7 +97,7 @@ impl Question<Toy> for Ask {
                 return Some(Write::new(Vec::new()).answer(ticket, value));
             }
             Ask::Alarm(at) => {
-                turn.schedule("alarm", milena_base::Instant::from_millis(at));
+                context.schedule("alarm", milena_base::Instant::from_millis(at));
                 return None;
             }
             Ask::Keep => {
@@ -132,7 +132,7 @@ impl Shard for Toy {
         }
     }
 
-    fn timer(&mut self, timer: &'static str, _: &mut Turn<'_>) -> Option<WriteOf<Toy>> {
+    fn timer(&mut self, timer: &'static str, _: &mut ShardContext<'_>) -> Option<WriteOf<Toy>> {
         Some(Write::new(vec![put(timer, 1)]))
     }
 
@@ -140,7 +140,7 @@ impl Shard for Toy {
         &mut self,
         key: String,
         result: Result<(), ErrorCode>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<WriteOf<Toy>> {
         match result {
             Ok(()) => Some(Write::new(vec![put(&key, self.numbers[&key] + 1)])),
@@ -157,13 +157,13 @@ impl Shard for Toy {
 
     fn end_transaction(&mut self, _: i64, _: bool) {}
 
-    fn loaded(&mut self, _: &mut Turn<'_>) -> Option<WriteOf<Toy>> {
+    fn loaded(&mut self, _: &mut ShardContext<'_>) -> Option<WriteOf<Toy>> {
         None
     }
 
-    fn unloaded(&mut self, turn: &mut Turn<'_>) {
+    fn unloaded(&mut self, context: &mut ShardContext<'_>) {
         for ticket in self.kept.drain(..) {
-            turn.reply(ticket, Answer::Failed(ErrorCode::NotCoordinator));
+            context.reply(ticket, Answer::Failed(ErrorCode::NotCoordinator));
         }
     }
 

@@ -22,15 +22,15 @@ use crate::record::NamedPartitions;
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{Then, with_initializing};
 use crate::topics::Topics;
-use crate::turn::StateOperation;
+use crate::context::StateOperation;
 
 impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        share_offsets::ask(self, front, to, now);
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        share_offsets::ask(self, dispatcher, to, now);
     }
 }
 

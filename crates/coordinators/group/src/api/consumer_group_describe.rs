@@ -13,9 +13,9 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
         self.group_ids.first().map(|id| &**id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !front.shared().topics.consumer_protocol() {
-            return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        if !dispatcher.shared().topics.consumer_protocol() {
+            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &Committed, id: &Str| {
@@ -23,14 +23,14 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
                 Some(shard.consumer.describe(group))
             };
             let kind = "consumer";
-            (front.shard_of(&id), Describe { id, kind, find })
+            (dispatcher.shard_of(&id), Describe { id, kind, find })
         };
-        let questions = self.group_ids.into_iter().map(describe).collect();
+        let operations = self.group_ids.into_iter().map(describe).collect();
         let answer = |groups| ConsumerGroupDescribeResponse {
             groups,
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        front.ask_each_large(to, questions, answer, now);
+        dispatcher.ask_each_large(to, operations, answer, now);
     }
 }

@@ -2,7 +2,7 @@
 //! expressions and client-generated member ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Refuse, Str};
 
 use super::GroupCoordinator;
@@ -10,28 +10,28 @@ use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Refusal};
 use crate::shard::{After, GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
-        let shared = front.shared();
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+        let shared = dispatcher.shared();
         if !shared.topics.consumer_protocol() {
-            return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let assignors = &shared.config.consumer.assignors;
         if let Err((code, why)) = check(&self, context.api_version, assignors) {
-            return front.answer(to, refusal(code, Some(why)));
+            return dispatcher.answer(to, refusal(code, Some(why)));
         }
-        let shard = front.shard_of(&self.group_id);
-        let question = Heartbeat {
+        let shard = dispatcher.shard_of(&self.group_id);
+        let operation = Heartbeat {
             context,
             request: self,
         };
-        front.ask(to, shard, question, now);
+        dispatcher.ask(to, shard, operation, now);
     }
 }
 
@@ -48,18 +48,18 @@ struct Heartbeat {
     request: ConsumerGroupHeartbeatRequest,
 }
 
-impl Question<GroupShard> for Heartbeat {
+impl ShardOperation<GroupShard> for Heartbeat {
     type Answer = ConsumerGroupHeartbeatResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<ConsumerGroupHeartbeatResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let decided = match self.request.member_epoch {
-            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => shard.leave_consumer(&self.request, turn),
-            _ => self.stay(shard, turn),
+            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => shard.leave_consumer(&self.request, context),
+            _ => self.stay(shard, context),
         };
         let (write, answer) = decided.unwrap_or_else(|refused| {
             let answer = refusal(refused.code, refused.message);
@@ -78,18 +78,18 @@ impl Heartbeat {
     fn stay(
         &self,
         shard: &mut GroupShard,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, ConsumerGroupHeartbeatResponse), Refusal> {
         let request = &self.request;
         let joins = request.member_epoch == JOIN_EPOCH;
         let mut change = shard.consumer_group_for(&request.group_id, joins)?;
         let groups = &mut shard.consumer;
-        let (old, new) = groups.heartbeat(&mut change, &self.context, request, turn)?;
+        let (old, new) = groups.heartbeat(&mut change, &self.context, request, context)?;
         if change.upgrades {
-            shard.announce_upgrade(&change.group, turn);
+            shard.announce_upgrade(&change.group, context);
         }
         let groups = &mut shard.consumer;
-        groups.schedule_member_session(&change.group, &new, turn);
+        groups.schedule_member_session(&change.group, &new, context);
         let answer = groups.heartbeat_answer(request, &old, &new);
         let write = groups.write_of(change, &self.context);
         Ok((write.map_after(After::Consumer), answer))

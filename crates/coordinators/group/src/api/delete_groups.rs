@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::delete_groups_response::DeletableGroupResult;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse, Str};
 
 use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for DeleteGroupsRequest {
     fn first_id(&self) -> Option<&str> {
@@ -17,30 +17,30 @@ impl Request<GroupShard> for DeleteGroupsRequest {
     }
 
     /// Duplicate groups are dropped, and the request order is kept.
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         let mut seen = BTreeSet::new();
         let mut groups = self.groups_names;
         groups.retain(|group| seen.insert(group.clone()));
-        let delete = |id: Str| (front.shard_of(&id), Delete(id));
-        let questions = groups.into_iter().map(delete).collect();
+        let delete = |id: Str| (dispatcher.shard_of(&id), Delete(id));
+        let operations = groups.into_iter().map(delete).collect();
         let answer = |results| DeleteGroupsResponse {
             results,
             ..Default::default()
         };
-        front.ask_each(to, questions, answer, now);
+        dispatcher.ask_each(to, operations, answer, now);
     }
 }
 
 struct Delete(Str);
 
-impl Question<GroupShard> for Delete {
+impl ShardOperation<GroupShard> for Delete {
     type Answer = DeletableGroupResult;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<DeletableGroupResult>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(write) = shard.delete_share_group(&self.0, ticket) {
             return Some(write);

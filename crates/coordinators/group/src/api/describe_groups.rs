@@ -1,14 +1,14 @@
 //! DescribeGroups: groups of the classic protocol. v6: GROUP_ID_NOT_FOUND.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{Answer, DescribeGroupsRequest, DescribeGroupsResponse, Str};
 
 use super::GroupCoordinator;
 use crate::classic::{ClassicGroup, ClassicState};
 use crate::shard::{Group, GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// The first version that distinguishes an unknown group from a dead one.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
@@ -20,21 +20,21 @@ impl Request<GroupShard> for DescribeGroupsRequest {
         self.groups.first().map(|id| &**id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let describe = |id: Str| {
             let describe = Describe {
                 id,
                 version: context.api_version,
             };
-            (front.shard_of(&describe.id), describe)
+            (dispatcher.shard_of(&describe.id), describe)
         };
-        let questions = self.groups.into_iter().map(describe).collect();
+        let operations = self.groups.into_iter().map(describe).collect();
         let answer = |groups| DescribeGroupsResponse {
             groups,
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        front.ask_each_large(to, questions, answer, now);
+        dispatcher.ask_each_large(to, operations, answer, now);
     }
 }
 
@@ -43,23 +43,23 @@ struct Describe {
     version: i16,
 }
 
-impl Question<GroupShard> for Describe {
+impl ShardOperation<GroupShard> for Describe {
     type Answer = DescribedGroup;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<DescribedGroup>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = turn.committed(shard);
+        let committed = context.committed(shard);
         let group = shard.groups.get(&self.id);
         let described = match group.filter(|_| committed.groups.contains(&self.id)) {
             Some(Group::Classic(group)) => describe(group),
             Some(_) => self.dead("is not a classic group"),
             None => self.dead("not found"),
         };
-        turn.reply(ticket, described);
+        context.reply(ticket, described);
         None
     }
 

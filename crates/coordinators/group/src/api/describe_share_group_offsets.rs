@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets: returns the start offsets of share groups. v1: lag.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
@@ -13,33 +13,33 @@ use milena_protocol::{
 
 use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
     fn first_id(&self) -> Option<&str> {
         self.groups.first().map(|group| &*group.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !front.shared().topics.share_protocol() {
-            return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        if !dispatcher.shared().topics.share_protocol() {
+            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let describe = |group| {
             let describe = Describe(group);
-            (front.shard_of(&describe.0.group_id), describe)
+            (dispatcher.shard_of(&describe.0.group_id), describe)
         };
-        let questions = self.groups.into_iter().map(describe).collect();
+        let operations = self.groups.into_iter().map(describe).collect();
         let answer = |groups| DescribeShareGroupOffsetsResponse {
             groups,
             ..Default::default()
         };
-        front.ask_each(to, questions, answer, now);
+        dispatcher.ask_each(to, operations, answer, now);
     }
 }
 
 struct Describe(DescribeShareGroupOffsetsRequestGroup);
 
-impl Question<GroupShard> for Describe {
+impl ShardOperation<GroupShard> for Describe {
     type Answer = DescribeShareGroupOffsetsResponseGroup;
 
     /// If topics are named, the group need not exist. Otherwise all topics that the group has read are described.
@@ -47,7 +47,7 @@ impl Question<GroupShard> for Describe {
         self,
         shard: &mut GroupShard,
         ticket: Ticket<DescribeShareGroupOffsetsResponseGroup>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group_id = self.0.group_id.detached();
         let topics = match self.0.topics {
@@ -73,7 +73,7 @@ impl Question<GroupShard> for Describe {
             topics,
             ..Default::default()
         };
-        shard.share.look(&group_id, ticket, answer, turn);
+        shard.share.look(&group_id, ticket, answer, context);
         None
     }
 

@@ -1,14 +1,14 @@
 //! Code shared by the describe APIs of all group types: the lookup, and the error for a missing group.
 
 use milena_base::ErrorCode;
-use milena_coordinator::{Question, Ticket};
+use milena_coordinator::{ShardOperation, Ticket};
 use milena_protocol::{
     Answer, Str, consumer_group_describe_response as consumer,
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 
 use crate::shard::{Committed, GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// A lookup of one group.
 pub(super) struct Describe<F> {
@@ -36,7 +36,7 @@ macro_rules! described {
 }
 described! { consumer share streams }
 
-impl<F, D> Question<GroupShard> for Describe<F>
+impl<F, D> ShardOperation<GroupShard> for Describe<F>
 where
     F: FnOnce(&GroupShard, &Committed, &Str) -> Option<D> + Send + 'static,
     D: Described,
@@ -47,9 +47,9 @@ where
         self,
         shard: &mut GroupShard,
         ticket: Ticket<D>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = turn.committed(shard);
+        let committed = context.committed(shard);
         let Describe { id, kind, find } = self;
         let described = match find(shard, &committed, &id) {
             Some(group) => group,
@@ -63,7 +63,7 @@ where
                 D::missing(id, ErrorCode::GroupIdNotFound, Some(why.into()))
             }
         };
-        turn.reply(ticket, described);
+        context.reply(ticket, described);
         None
     }
 

@@ -2,7 +2,7 @@
 //! protocol type. v8: reason. v9: the response can make the leader skip the assignment.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 
 use super::GroupCoordinator;
@@ -10,7 +10,7 @@ use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
 use crate::joining::{Joining, join_error};
 use crate::shard::{After, Group, GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// First version whose protocol name may be null.
 const NULL_PROTOCOL_NAME_FROM: i16 = 7;
@@ -20,19 +20,19 @@ impl Request<GroupShard> for JoinGroupRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
-        if let Some(error) = what_is_wrong(&self, &front.shared().config) {
+        if let Some(error) = what_is_wrong(&self, &dispatcher.shared().config) {
             let refused = join_error(self.member_id, error);
-            return front.answer(to, in_version(refused, version));
+            return dispatcher.answer(to, in_version(refused, version));
         }
-        let shard = front.shard_of(&self.group_id);
-        let question = Join {
+        let shard = dispatcher.shard_of(&self.group_id);
+        let operation = Join {
             context,
             request: self,
         };
         let answer = move |answer| in_version(answer, version);
-        front.ask_then(to, shard, question, answer, now);
+        dispatcher.ask_then(to, shard, operation, answer, now);
     }
 }
 
@@ -62,7 +62,7 @@ struct Join {
     request: JoinGroupRequest,
 }
 
-impl Question<GroupShard> for Join {
+impl ShardOperation<GroupShard> for Join {
     type Answer = JoinGroupResponse;
 
     /// A client without a member id creates the group that it joins. The group is written immediately.
@@ -70,7 +70,7 @@ impl Question<GroupShard> for Join {
         self,
         shard: &mut GroupShard,
         ticket: Ticket<JoinGroupResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, request) = (shard.config.clone(), &self.request);
         let joining = Joining {
@@ -83,21 +83,21 @@ impl Question<GroupShard> for Join {
             .consumer_group_with_members(&request.group_id)
             .is_some()
         {
-            return shard.join_consumer(&joining, turn);
+            return shard.join_consumer(&joining, context);
         }
         let error = match shard.groups.get(&request.group_id) {
             Some(Group::Classic(_)) => {
                 let id = request.group_id.detached();
-                return shard.classic(id, |group, _| group.join(&joining, turn));
+                return shard.classic(id, |group, _| group.join(&joining, context));
             }
             Some(Group::Share(_)) => ErrorCode::InconsistentGroupProtocol,
             Some(Group::Streams(group)) if !group.is_empty() => {
                 ErrorCode::InconsistentGroupProtocol
             }
-            _ if request.member_id.is_empty() => return join_first(shard, &joining, turn),
+            _ if request.member_id.is_empty() => return join_first(shard, &joining, context),
             _ => ErrorCode::UnknownMemberId,
         };
-        joining.refuse(&request.member_id, error, turn);
+        joining.refuse(&request.member_id, error, context);
         None
     }
 
@@ -112,10 +112,10 @@ impl Question<GroupShard> for Join {
     }
 }
 
-fn join_first(shard: &mut GroupShard, joining: &Joining<'_>, turn: &mut Turn<'_>) -> Option<Write> {
+fn join_first(shard: &mut GroupShard, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
     let id = joining.request.group_id.detached();
-    let mut group = ClassicGroup::new(id.clone(), Some(turn.now.wall.0));
-    let write = group.join(joining, turn);
+    let mut group = ClassicGroup::new(id.clone(), Some(context.now.wall.0));
+    let write = group.join(joining, context);
     debug_assert!(write.is_none(), "a first rebalance waits");
     if group.members.is_empty() && group.pending_join.is_empty() {
         // The first member was refused: the group is not recorded.

@@ -1,14 +1,14 @@
 //! LeaveGroup: members leave, or an administrator removes static ones. v3: several members, by instance id too. v5: reasons.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::leave_group_response::MemberResponse;
 use milena_protocol::{LeaveGroupRequest, LeaveGroupResponse, Refuse};
 
 use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// First version with a list of members.
 const MEMBERS_FROM: i16 = 3;
@@ -20,17 +20,17 @@ impl Request<GroupShard> for LeaveGroupRequest {
 
     fn ask<To>(
         mut self,
-        front: &mut GroupCoordinator<To>,
+        dispatcher: &mut GroupCoordinator<To>,
         to: To,
         context: RequestContext,
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
         }
-        let shard = front.shard_of(&self.group_id);
+        let shard = dispatcher.shard_of(&self.group_id);
         if context.api_version >= MEMBERS_FROM {
-            return front.ask(to, shard, self, now);
+            return dispatcher.ask(to, shard, self, now);
         }
         // Before v3 the single member is not in the list, and its error is the top-level error.
         self.members = vec![MemberIdentity {
@@ -45,26 +45,26 @@ impl Request<GroupShard> for LeaveGroupRequest {
             }
             answer
         };
-        front.ask_then(to, shard, self, answer, now);
+        dispatcher.ask_then(to, shard, self, answer, now);
     }
 }
 
-impl Question<GroupShard> for LeaveGroupRequest {
+impl ShardOperation<GroupShard> for LeaveGroupRequest {
     type Answer = LeaveGroupResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<LeaveGroupResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
-            let (answer, write) = shard.leave_classic(&group, &self, turn);
+            let (answer, write) = shard.leave_classic(&group, &self, context);
             return Some(write.answer(ticket, answer));
         }
         let mut answer = None;
         let write = shard.classic(self.group_id.detached(), |group, config| {
-            let (left, write) = group.leave(&self, config, turn);
+            let (left, write) = group.leave(&self, config, context);
             answer = Some(left);
             write
         });

@@ -5,20 +5,20 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::list_groups_response::ListedGroup;
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse, Str};
 
 use super::GroupCoordinator;
 use crate::assignor::java;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for ListGroupsRequest {
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        let shards = front.possibly_led().into_iter();
-        let questions = shards.map(|shard| (shard, List)).collect();
-        front.ask_each_large(to, questions, move |parts| answer(&self, parts), now);
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        let shards = dispatcher.possibly_led().into_iter();
+        let operations = shards.map(|shard| (shard, List)).collect();
+        dispatcher.ask_each_large(to, operations, move |parts| answer(&self, parts), now);
     }
 }
 
@@ -69,16 +69,16 @@ fn chosen(
 /// Lists the committed groups of one shard.
 struct List;
 
-impl Question<GroupShard> for List {
+impl ShardOperation<GroupShard> for List {
     type Answer = Result<Vec<ListedGroup>, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let committed = turn.committed(shard);
+        let committed = context.committed(shard);
         let listed = shard.groups.keys().filter_map(|id| {
             let group = shard.committed_group(id, &committed)?;
             Some(ListedGroup {
@@ -88,7 +88,7 @@ impl Question<GroupShard> for List {
                 group_type: group.type_name().into(),
             })
         });
-        turn.reply(ticket, Ok(listed.collect()));
+        context.reply(ticket, Ok(listed.collect()));
         None
     }
 

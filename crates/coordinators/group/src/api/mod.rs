@@ -35,4 +35,4 @@ pub use topics::{TopicsChanged, TopicsDeleted};
 use crate::shard::GroupShard;
 
 /// The group coordinator of a node: all partitions of `__consumer_offsets` that it leads.
-pub type GroupCoordinator<To> = milena_coordinator::Front<GroupShard, To>;
+pub type GroupCoordinator<To> = milena_coordinator::Dispatcher<GroupShard, To>;

@@ -2,7 +2,7 @@
 //! GROUP_ID_NOT_FOUND for an unknown group. v10: topic ids.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Producer, Question, Request, RequestContext, Ticket};
+use milena_coordinator::{Producer, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -17,7 +17,7 @@ use crate::kind::Committing;
 use crate::offsets::commit::commit;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// First version whose clients understand GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
@@ -31,30 +31,30 @@ impl Request<GroupShard> for OffsetCommitRequest {
 
     fn ask<To>(
         mut self,
-        front: &mut GroupCoordinator<To>,
+        dispatcher: &mut GroupCoordinator<To>,
         to: To,
         context: RequestContext,
         now: Now,
     ) {
         let version = context.api_version;
-        let refused = split(&mut self, version, &*front.shared().topics);
+        let refused = split(&mut self, version, &*dispatcher.shared().topics);
         if self.topics.is_empty() {
             let answer = OffsetCommitResponse {
                 topics: refused,
                 ..Default::default()
             };
-            return front.answer(to, answer);
+            return dispatcher.answer(to, answer);
         }
-        let shard = front.shard_of(&self.group_id);
+        let shard = dispatcher.shard_of(&self.group_id);
         let commit = Commit {
             request: self,
             version,
             producer: None,
         };
         if refused.is_empty() {
-            return front.ask(to, shard, commit, now);
+            return dispatcher.ask(to, shard, commit, now);
         }
-        front.ask_then(to, shard, commit, |answer| merge(refused, answer), now);
+        dispatcher.ask_then(to, shard, commit, |answer| merge(refused, answer), now);
     }
 }
 
@@ -66,14 +66,14 @@ pub(crate) struct Commit {
     pub(crate) producer: Option<Producer>,
 }
 
-impl Question<GroupShard> for Commit {
+impl ShardOperation<GroupShard> for Commit {
     type Answer = OffsetCommitResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<OffsetCommitResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, topics) = (shard.config.clone(), shard.topics.clone());
         let committing = Committing {
@@ -82,11 +82,11 @@ impl Question<GroupShard> for Commit {
             topics: &*topics,
             metadata_max: config.offset_metadata_max,
         };
-        if let Err(error) = self.admit(&committing, shard, turn) {
+        if let Err(error) = self.admit(&committing, shard, context) {
             let answer = self.request.refusal(error);
             return Some(Write::new(Vec::new()).answer(ticket, answer));
         }
-        let (records, answer) = commit(&committing, turn.now);
+        let (records, answer) = commit(&committing, context.now);
         let write = Write::new(records).answer(ticket, answer);
         Some(match self.producer {
             Some(producer) => write.within(producer),
@@ -105,7 +105,7 @@ impl Commit {
         &self,
         commit: &Committing<'_>,
         shard: &GroupShard,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(), ErrorCode> {
         let request = &self.request;
         let Some(group) = shard.groups.get(&request.group_id) else {
@@ -121,7 +121,7 @@ impl Commit {
             && self.producer.is_none()
             && group.is_stable_or_preparing()
         {
-            group.reschedule_session(&request.member_id, turn);
+            group.reschedule_session(&request.member_id, context);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! OffsetDelete (KIP-496). Unknown partitions are rejected before the request reaches the group.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::offset_delete_request::OffsetDeleteRequestPartition;
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -12,35 +12,35 @@ use super::GroupCoordinator;
 use crate::api::merging::merge_topics;
 use crate::shard::{GroupShard, Write};
 use crate::topics::Topics;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for OffsetDeleteRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn ask<To>(mut self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn ask<To>(mut self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
         }
-        let refused = split(&mut self, &*front.shared().topics);
-        let shard = front.shard_of(&self.group_id);
+        let refused = split(&mut self, &*dispatcher.shared().topics);
+        let shard = dispatcher.shard_of(&self.group_id);
         let answer = |answer: OffsetDeleteResponse| match answer.error_code {
             0 => merge(refused, answer),
             _ => answer,
         };
-        front.ask_then(to, shard, self, answer, now);
+        dispatcher.ask_then(to, shard, self, answer, now);
     }
 }
 
-impl Question<GroupShard> for OffsetDeleteRequest {
+impl ShardOperation<GroupShard> for OffsetDeleteRequest {
     type Answer = OffsetDeleteResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<OffsetDeleteResponse>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let mut records = Vec::new();
         let group = shard.groups.get(&self.group_id);

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
@@ -18,7 +18,7 @@ use super::GroupCoordinator;
 use crate::offsets::fetch::View;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// First version with a list of groups.
 const GROUPS_FROM: i16 = 8;
@@ -33,29 +33,29 @@ impl Request<GroupShard> for OffsetFetchRequest {
         Some(batched.map_or(&*self.group_id, |group| &*group.group_id))
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let (version, require_stable) = (context.api_version, self.require_stable);
-        let topics = front.shared().topics.clone();
+        let topics = dispatcher.shared().topics.clone();
         let groups = groups(self, version, &*topics);
         let (groups, held): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
         let has_all = held.iter().any(|held: &GroupRefusals| held.all);
         let fetch = |group: OffsetFetchRequestGroup| {
-            let shard = front.shard_of(&group.group_id);
+            let shard = dispatcher.shard_of(&group.group_id);
             let fetch = Fetch {
                 group,
                 require_stable,
             };
             (shard, fetch)
         };
-        let questions = groups.into_iter().map(fetch).collect();
+        let operations = groups.into_iter().map(fetch).collect();
         let answer = move |groups: Vec<_>| {
             let groups = groups.into_iter().zip(held).collect();
             answer(groups, version, &*topics)
         };
         if has_all {
-            front.ask_each_large(to, questions, answer, now)
+            dispatcher.ask_each_large(to, operations, answer, now)
         } else {
-            front.ask_each(to, questions, answer, now)
+            dispatcher.ask_each(to, operations, answer, now)
         }
     }
 }
@@ -69,7 +69,7 @@ struct Fetch {
 /// A snapshot of the offsets and the request. The lookup runs outside the shard.
 type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
 
-impl Question<GroupShard> for Fetch {
+impl ShardOperation<GroupShard> for Fetch {
     type Answer = OffsetsLookup;
 
     /// If stable offsets are required, the response is built from the latest state and waits until that is committed.
@@ -77,17 +77,17 @@ impl Question<GroupShard> for Fetch {
         self,
         shard: &mut GroupShard,
         ticket: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let id = &self.group.group_id;
-        let committed = turn.committed(shard);
+        let committed = context.committed(shard);
         let group = if self.require_stable {
             shard.groups.get(id).map(Group::kind)
         } else {
             shard.committed_group(id, &committed)
         };
         if let Some(Err(error)) = group.map(|group| group.validate_offset_fetch(&self.group)) {
-            turn.reply(ticket, Err(error));
+            context.reply(ticket, Err(error));
             return None;
         }
         let there = group.is_some();
@@ -103,7 +103,7 @@ impl Question<GroupShard> for Fetch {
             table: there.then_some(committed.offsets),
             open: BTreeSet::new(),
         };
-        turn.reply(ticket, Ok((view, self.group)));
+        context.reply(ticket, Ok((view, self.group)));
         None
     }
 

@@ -2,14 +2,14 @@
 //! id.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{Refuse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 
 use super::GroupCoordinator;
 use crate::kind::{Refusal, refuse};
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// The length of a UUID in Java's string form.
 const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -19,20 +19,20 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
-        if !front.shared().topics.share_protocol() {
-            return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+        if !dispatcher.shared().topics.share_protocol() {
+            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         if let Some(why) = what_is_wrong(&self) {
             let answer = refusal(ErrorCode::InvalidRequest, Some(why.into()));
-            return front.answer(to, answer);
+            return dispatcher.answer(to, answer);
         }
-        let shard = front.shard_of(&self.group_id);
-        let question = Heartbeat {
+        let shard = dispatcher.shard_of(&self.group_id);
+        let operation = Heartbeat {
             context,
             request: self,
         };
-        front.ask(to, shard, question, now);
+        dispatcher.ask(to, shard, operation, now);
     }
 }
 
@@ -67,18 +67,18 @@ struct Heartbeat {
     request: ShareGroupHeartbeatRequest,
 }
 
-impl Question<GroupShard> for Heartbeat {
+impl ShardOperation<GroupShard> for Heartbeat {
     type Answer = ShareGroupHeartbeatResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<ShareGroupHeartbeatResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let decided = match self.request.member_epoch {
-            LEAVE_EPOCH => self.leave(shard, turn),
-            _ => self.stay(shard, turn),
+            LEAVE_EPOCH => self.leave(shard, context),
+            _ => self.stay(shard, context),
         };
         let (write, answer) = decided.unwrap_or_else(|refused| {
             let answer = refusal(refused.code, refused.message);
@@ -96,19 +96,19 @@ impl Heartbeat {
     fn stay(
         &self,
         shard: &mut GroupShard,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
         let joins = self.request.member_epoch == JOIN_EPOCH;
         let group = shard.share_group_for(&self.request.group_id, joins)?;
         let share = &mut shard.share;
-        let (write, answer) = share.heartbeat(&group, &self.context, &self.request, turn)?;
+        let (write, answer) = share.heartbeat(&group, &self.context, &self.request, context)?;
         Ok((write.map_after(After::Share), answer))
     }
 
     fn leave(
         &self,
         shard: &mut GroupShard,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
         let id = &self.request.member_id;
         let group = shard.share_group_for(&self.request.group_id, false)?;
@@ -117,7 +117,7 @@ impl Heartbeat {
             return refuse(ErrorCode::UnknownMemberId, why);
         };
         tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
-        let write = shard.share.remove(&group, member, turn);
+        let write = shard.share.remove(&group, member, context);
         let answer = ShareGroupHeartbeatResponse {
             member_id: Some(id.clone()),
             member_epoch: self.request.member_epoch,

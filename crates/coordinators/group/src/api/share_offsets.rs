@@ -1,13 +1,13 @@
 //! Code shared by the requests that change the offsets of a share group.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Response, Ticket};
+use milena_coordinator::{ShardOperation, Response, Ticket};
 use milena_protocol::{Answer, Refuse};
 
 use super::GroupCoordinator;
 use crate::kind::Refusal;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// A request that changes the offsets of an empty group.
 pub(super) trait ChangesOffsets: Refuse + 'static {
@@ -23,26 +23,26 @@ pub(super) trait ChangesOffsets: Refuse + 'static {
     fn refused_because(&self, refused: Refusal) -> Self::Response;
 }
 
-pub(super) fn ask<R, To>(request: R, front: &mut GroupCoordinator<To>, to: To, now: Now)
+pub(super) fn ask<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
 where
     R: ChangesOffsets,
     R::Response: Answer + Response,
 {
     let refused = match () {
-        () if !front.shared().topics.share_protocol() => Some(ErrorCode::UnsupportedVersion),
+        () if !dispatcher.shared().topics.share_protocol() => Some(ErrorCode::UnsupportedVersion),
         () if request.group_id().is_empty() => Some(ErrorCode::InvalidGroupId),
         () => None,
     };
     if let Some(error) = refused {
-        return front.answer(to, request.refusal(error));
+        return dispatcher.answer(to, request.refusal(error));
     }
-    let shard = front.shard_of(request.group_id());
-    front.ask(to, shard, Change(request), now);
+    let shard = dispatcher.shard_of(request.group_id());
+    dispatcher.ask(to, shard, Change(request), now);
 }
 
 struct Change<R>(R);
 
-impl<R> Question<GroupShard> for Change<R>
+impl<R> ShardOperation<GroupShard> for Change<R>
 where
     R: ChangesOffsets,
     R::Response: Answer + Send + 'static,
@@ -53,12 +53,12 @@ where
         self,
         shard: &mut GroupShard,
         ticket: Ticket<R::Response>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.0.change(shard, ticket) {
             Ok(write) => Some(write),
             Err(refused) => {
-                turn.reply(ticket, self.0.refused_because(refused));
+                context.reply(ticket, self.0.refused_because(refused));
                 None
             }
         }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_coordinator::{Question, Ticket};
+use milena_coordinator::{ShardOperation, Ticket};
 
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{ShareProgress, StateResults};
-use crate::turn::{StateTaskId, Turn};
+use crate::context::{StateTaskId, ShardContext};
 
 /// The results of a [`crate::StateTask`], for all its partitions.
 #[derive(Clone, Debug)]
@@ -17,14 +17,14 @@ pub struct StateTaskResults {
     pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
-impl Question<GroupShard> for StateTaskResults {
+impl ShardOperation<GroupShard> for StateTaskResults {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         _: Ticket<Self::Answer>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = shard.share.group_of(self.asked)?.clone();
         let group = shard.share_group(&group);
@@ -32,7 +32,7 @@ impl Question<GroupShard> for StateTaskResults {
             asked: self.asked,
             results: self.results,
         };
-        let write = shard.share.told(&told, group.as_ref(), turn)?;
+        let write = shard.share.told(&told, group.as_ref(), context)?;
         Some(write.map_after(After::Share))
     }
 

@@ -13,9 +13,9 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
         self.group_ids.first().map(|id| &**id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !front.shared().topics.streams_protocol() {
-            return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        if !dispatcher.shared().topics.streams_protocol() {
+            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let with_description = self.include_topology_description;
         let describe = |id: Str| {
@@ -24,14 +24,14 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
                 Some(shard.streaming.describe(group, with_description))
             };
             let kind = "streams";
-            (front.shard_of(&id), Describe { id, kind, find })
+            (dispatcher.shard_of(&id), Describe { id, kind, find })
         };
-        let questions = self.group_ids.into_iter().map(describe).collect();
+        let operations = self.group_ids.into_iter().map(describe).collect();
         let answer = |groups| StreamsGroupDescribeResponse {
             groups,
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        front.ask_each_large(to, questions, answer, now);
+        dispatcher.ask_each_large(to, operations, answer, now);
     }
 }

@@ -2,7 +2,7 @@
 //! response can request a topology description and reports missing client tags.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
 use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest};
 
@@ -11,28 +11,28 @@ use crate::kind::Refusal;
 use crate::shard::streams::whole;
 use crate::shard::{GroupShard, Write};
 use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeat};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
-        if !front.shared().topics.streams_protocol() {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+        if !dispatcher.shared().topics.streams_protocol() {
             let refused = self.refusal(ErrorCode::UnsupportedVersion);
-            return front.answer(to, refused);
+            return dispatcher.answer(to, refused);
         }
         if let Some(why) = what_is_wrong(&self) {
             let code = ErrorCode::InvalidRequest;
-            return front.answer(to, StreamsHeartbeat::refusal(code, Some(why.into())));
+            return dispatcher.answer(to, StreamsHeartbeat::refusal(code, Some(why.into())));
         }
-        let shard = front.shard_of(&self.group_id);
-        let question = Heartbeat {
+        let shard = dispatcher.shard_of(&self.group_id);
+        let operation = Heartbeat {
             context,
             request: self,
         };
-        front.ask(to, shard, question, now);
+        dispatcher.ask(to, shard, operation, now);
     }
 }
 
@@ -102,16 +102,16 @@ struct Heartbeat {
     request: StreamsGroupHeartbeatRequest,
 }
 
-impl Question<GroupShard> for Heartbeat {
+impl ShardOperation<GroupShard> for Heartbeat {
     type Answer = StreamsHeartbeat;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<StreamsHeartbeat>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let decided = self.decided(shard, turn);
+        let decided = self.decided(shard, context);
         let (write, answer) = decided.unwrap_or_else(|refused| {
             let answer = StreamsHeartbeat::refusal(refused.code, refused.message);
             (Write::new(Vec::new()), answer)
@@ -128,15 +128,15 @@ impl Heartbeat {
     fn decided(
         &self,
         shard: &mut GroupShard,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, StreamsHeartbeat), Refusal> {
         let (request, context) = (&self.request, &self.context);
         let joins = request.member_epoch == JOIN_EPOCH;
         let change = shard.streams_group_for(&request.group_id, joins)?;
         let groups = &mut shard.streaming;
         let (write, answer) = match request.member_epoch {
-            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => groups.leave(&change.group, request, turn)?,
-            _ => groups.heartbeat(change, context, request, turn)?,
+            LEAVE_EPOCH | LEAVE_STATIC_EPOCH => groups.leave(&change.group, request, context)?,
+            _ => groups.heartbeat(change, context, request, context)?,
         };
         Ok((whole(write), answer))
     }

@@ -2,7 +2,7 @@
 //! requested it.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{
     Refuse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
@@ -12,16 +12,16 @@ use super::GroupCoordinator;
 use crate::kind::{Refusal, refuse};
 use crate::record::GroupRecord;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
     fn first_id(&self) -> Option<&str> {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        if !front.shared().topics.streams_protocol() {
-            return front.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        if !dispatcher.shared().topics.streams_protocol() {
+            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let is_empty = |text: &Str| text.trim().is_empty();
         let wrong = match &self {
@@ -30,10 +30,10 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
             _ => None,
         };
         if let Some(why) = wrong {
-            return front.answer(to, answer(ErrorCode::InvalidRequest, Some(why.into())));
+            return dispatcher.answer(to, answer(ErrorCode::InvalidRequest, Some(why.into())));
         }
-        let shard = front.shard_of(&self.group_id);
-        front.ask(to, shard, self, now);
+        let shard = dispatcher.shard_of(&self.group_id);
+        dispatcher.ask(to, shard, self, now);
     }
 }
 
@@ -48,14 +48,14 @@ fn answer(
     }
 }
 
-impl Question<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
+impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
     type Answer = StreamsGroupTopologyDescriptionUpdateResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<Self::Answer>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (records, answer) = match record(shard, &self) {
             Ok(record) => (vec![record], answer(ErrorCode::None, None)),

@@ -2,13 +2,13 @@
 //! v5: protocol type and name, checked by both sides.
 
 use milena_base::{ErrorCode, Now};
-use milena_coordinator::{Question, Request, RequestContext, Ticket};
+use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{Refuse, SyncGroupRequest, SyncGroupResponse};
 
 use super::GroupCoordinator;
 use crate::joining::sync_error;
 use crate::shard::{GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// First version that must name the protocol.
 const PROTOCOL_FROM: i16 = 5;
@@ -18,39 +18,39 @@ impl Request<GroupShard> for SyncGroupRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let unnamed = self.protocol_type.is_none() || self.protocol_name.is_none();
         if context.api_version >= PROTOCOL_FROM && unnamed {
-            return front.answer(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
         }
         if self.group_id.is_empty() {
-            return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
         }
-        let shard = front.shard_of(&self.group_id);
-        front.ask(to, shard, self, now);
+        let shard = dispatcher.shard_of(&self.group_id);
+        dispatcher.ask(to, shard, self, now);
     }
 }
 
-impl Question<GroupShard> for SyncGroupRequest {
+impl ShardOperation<GroupShard> for SyncGroupRequest {
     type Answer = SyncGroupResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         ticket: Ticket<SyncGroupResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
-            let answer = shard.sync_consumer(&group, &self, turn);
+            let answer = shard.sync_consumer(&group, &self, context);
             let answer = answer.unwrap_or_else(sync_error);
             return Some(Write::new(Vec::new()).answer(ticket, answer));
         }
         if shard.classic_mut(&self.group_id).is_none() {
-            turn.reply(ticket, self.refusal(ErrorCode::UnknownMemberId));
+            context.reply(ticket, self.refusal(ErrorCode::UnknownMemberId));
             return None;
         }
         let id = self.group_id.detached();
-        shard.classic(id, |group, _| group.sync(ticket, self, turn))
+        shard.classic(id, |group, _| group.sync(ticket, self, context))
     }
 
     fn refused(self, error: ErrorCode) -> SyncGroupResponse {

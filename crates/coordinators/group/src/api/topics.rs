@@ -3,25 +3,25 @@
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_coordinator::{Question, Ticket};
+use milena_coordinator::{ShardOperation, Ticket};
 use milena_protocol::Str;
 
 use crate::shard::{GroupShard, Write};
 use crate::topics::DeletedTopic;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// Topics were deleted, so their offsets must be deleted too.
 #[derive(Clone, Debug)]
 pub struct TopicsDeleted(pub Arc<[DeletedTopic]>);
 
-impl Question<GroupShard> for TopicsDeleted {
+impl ShardOperation<GroupShard> for TopicsDeleted {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         _: Ticket<Self::Answer>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let mut records = shard.offsets.delete_topics(&self.0);
         records.extend(shard.share_topics_deleted(&self.0));
@@ -41,14 +41,14 @@ pub struct TopicsChanged {
     pub created: bool,
 }
 
-impl Question<GroupShard> for TopicsChanged {
+impl ShardOperation<GroupShard> for TopicsChanged {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
         _: Ticket<Self::Answer>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         shard.topics_changed(&self.names, self.created);
         None

@@ -33,27 +33,27 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, front: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return front.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let producer = Producer {
             id: self.producer_id,
             epoch: self.producer_epoch,
         };
         let (mut request, version) = plain(self, context.api_version);
-        let refused = split(&mut request, version, &*front.shared().topics);
+        let refused = split(&mut request, version, &*dispatcher.shared().topics);
         let answer = move |answer| response(merge(refused, answer), context.api_version);
         if request.topics.is_empty() {
-            return front.answer(to, answer(OffsetCommitResponse::default()));
+            return dispatcher.answer(to, answer(OffsetCommitResponse::default()));
         }
-        let shard = front.shard_of(&request.group_id);
+        let shard = dispatcher.shard_of(&request.group_id);
         let commit = Commit {
             request,
             version,
             producer: Some(producer),
         };
-        front.ask_then(to, shard, commit, answer, now);
+        dispatcher.ask_then(to, shard, commit, answer, now);
     }
 }
 

@@ -61,13 +61,13 @@ impl<'a> Builder<'a> {
     }
 
     fn revoke(&mut self, order: &[usize]) {
-        for (turn, &index) in order.iter().enumerate() {
+        for (position, &index) in order.iter().enumerate() {
             let mut quota = self.share;
             let mut has_extra = self.extra > 0;
             quota += usize::from(has_extra);
             let target = self.keep(index, &mut quota);
             // Not all remaining members need an extra partition, so leave it to one that already has it.
-            if quota > 0 && has_extra && order.len() - turn > self.extra {
+            if quota > 0 && has_extra && order.len() - position > self.extra {
                 quota -= 1;
                 has_extra = false;
             }

@@ -18,7 +18,7 @@ use crate::classic::recent::RecentRebalances;
 use crate::joining::{CONSUMER_PROTOCOL_TYPE, join_error};
 use crate::kind::{Committing, ExpiresSince, GroupKind};
 use crate::record::GroupRecord;
-use crate::turn::{Timer, Turn, after_ms};
+use crate::context::{Timer, ShardContext, after_ms};
 
 /// The state of a classic group. A deleted (`Dead`) group has no state here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -370,10 +370,10 @@ impl ClassicGroup {
 
     // Bookkeeping.
 
-    pub(crate) fn transition(&mut self, state: ClassicState, turn: &Turn<'_>) {
+    pub(crate) fn transition(&mut self, state: ClassicState, context: &ShardContext<'_>) {
         self.previous_state = self.state;
         self.state = state;
-        self.state_since = Some(turn.now.wall.0);
+        self.state_since = Some(context.now.wall.0);
     }
 
     /// The first member determines the group's protocol type.
@@ -472,10 +472,10 @@ impl ClassicGroup {
         &mut self,
         member_id: &Str,
         ticket: Ticket<JoinGroupResponse>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         let again = join_error(member_id.clone(), ErrorCode::RebalanceInProgress);
-        self.answer_join(member_id, turn, |_| again);
+        self.answer_join(member_id, context, |_| again);
         if let Some(member) = self.members.get_mut(member_id) {
             member.awaiting_join = Some(ticket);
             self.awaiting_join += 1;
@@ -486,26 +486,26 @@ impl ClassicGroup {
     pub(crate) fn answer_join(
         &mut self,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
         answer: impl FnOnce(&ClassicGroup) -> JoinGroupResponse,
     ) {
         let member = self.members.get_mut(member_id);
         if let Some(ticket) = member.and_then(|member| member.awaiting_join.take()) {
             self.awaiting_join -= 1;
-            turn.reply(ticket, answer(self));
+            context.reply(ticket, answer(self));
         }
     }
 
-    pub(crate) fn init_next_generation(&mut self, turn: &Turn<'_>) {
+    pub(crate) fn init_next_generation(&mut self, context: &ShardContext<'_>) {
         self.generation = self.generation.wrapping_add(1).max(0);
-        self.rebalances.note(turn.now.mono);
+        self.rebalances.note(context.now.mono);
         self.choose_protocol();
         let state = if self.members.is_empty() {
             ClassicState::Empty
         } else {
             ClassicState::CompletingRebalance
         };
-        self.transition(state, turn);
+        self.transition(state, context);
         self.pending_sync.clear();
     }
 
@@ -537,20 +537,20 @@ impl ClassicGroup {
         self.members.values().map(told).collect()
     }
 
-    pub(crate) fn schedule_session(&self, member_id: &Str, timeout_ms: i32, turn: &mut Turn<'_>) {
+    pub(crate) fn schedule_session(&self, member_id: &Str, timeout_ms: i32, context: &mut ShardContext<'_>) {
         let timer = Timer::Session(self.id.clone(), member_id.clone());
-        turn.schedule(timer, after_ms(turn.now, timeout_ms));
+        context.schedule(timer, after_ms(context.now, timeout_ms));
     }
 
     /// Restarts a member's session timeout.
-    pub(crate) fn reschedule_session(&self, member_id: &Str, turn: &mut Turn<'_>) {
+    pub(crate) fn reschedule_session(&self, member_id: &Str, context: &mut ShardContext<'_>) {
         if let Some(member) = self.members.get(member_id) {
-            self.schedule_session(member_id, member.session_timeout_ms, turn);
+            self.schedule_session(member_id, member.session_timeout_ms, context);
         }
     }
 
-    pub(crate) fn cancel_session(&self, member_id: &Str, turn: &mut Turn<'_>) {
-        turn.cancel(&Timer::Session(self.id.clone(), member_id.clone()));
+    pub(crate) fn cancel_session(&self, member_id: &Str, context: &mut ShardContext<'_>) {
+        context.cancel(&Timer::Session(self.id.clone(), member_id.clone()));
     }
 
     /// Panics if an invariant is broken. For tests.

@@ -9,29 +9,29 @@ use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::{Member, detached, member_id_for};
 use crate::config::GroupConfig;
 use crate::joining::{Joining, MEMBER_ID_REQUIRED_FROM, join_error};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl ClassicGroup {
-    pub(crate) fn join(&mut self, joining: &Joining<'_>, turn: &mut Turn<'_>) -> Option<Write> {
+    pub(crate) fn join(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let request = joining.request;
         let member_id = &request.member_id;
         if !self.accepts(request, joining.config) {
-            self.answer_join(member_id, turn, |_| {
+            self.answer_join(member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::GroupMaxSizeReached)
             });
             self.remove(member_id);
-            joining.refuse(&Str::EMPTY, ErrorCode::GroupMaxSizeReached, turn);
+            joining.refuse(&Str::EMPTY, ErrorCode::GroupMaxSizeReached, context);
             // This may have been the last member that the rebalance was waiting for.
-            return self.maybe_complete_join(turn);
+            return self.maybe_complete_join(context);
         }
         if !self.supports(request) {
-            joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, turn);
+            joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, context);
             return None;
         }
         if member_id.is_empty() {
-            self.join_new(joining, turn)
+            self.join_new(joining, context)
         } else {
-            self.join_known(joining, turn)
+            self.join_known(joining, context)
         }
     }
 
@@ -56,40 +56,40 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, joining: &Joining<'_>, turn: &mut Turn<'_>) -> Option<Write> {
+    fn join_new(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let request = joining.request;
         let instance_id = request.group_instance_id.as_ref();
         let prefix = instance_id.unwrap_or(&joining.context.client_id);
-        let member_id = member_id_for(prefix, turn.prng);
+        let member_id = member_id_for(prefix, context.prng);
         if let Some(old) = instance_id
             .and_then(|id| self.static_members.get(id))
             .cloned()
         {
-            return self.rejoin_static(joining, &old, &member_id, turn);
+            return self.rejoin_static(joining, &old, &member_id, context);
         }
         if instance_id.is_none() && joining.context.api_version >= MEMBER_ID_REQUIRED_FROM {
-            self.schedule_session(&member_id, request.session_timeout_ms, turn);
-            joining.refuse(&member_id, ErrorCode::MemberIdRequired, turn);
+            self.schedule_session(&member_id, request.session_timeout_ms, context);
+            joining.refuse(&member_id, ErrorCode::MemberIdRequired, context);
             self.pending_join.insert(member_id);
             return None;
         }
-        self.add_then_rebalance(joining, member_id, turn)
+        self.add_then_rebalance(joining, member_id, context)
     }
 
-    fn join_known(&mut self, joining: &Joining<'_>, turn: &mut Turn<'_>) -> Option<Write> {
+    fn join_known(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let request = joining.request;
         let member_id = &request.member_id;
         let instance_id = request.group_instance_id.as_ref();
         if self.pending_join.contains(member_id) {
             if instance_id.is_some() {
                 // Only dynamic members are pending.
-                joining.refuse(member_id, ErrorCode::UnknownServerError, turn);
+                joining.refuse(member_id, ErrorCode::UnknownServerError, context);
                 return None;
             }
-            return self.add_then_rebalance(joining, member_id.detached(), turn);
+            return self.add_then_rebalance(joining, member_id.detached(), context);
         }
         if let Err(error) = self.validate_member(member_id, instance_id) {
-            joining.refuse(member_id, error, turn);
+            joining.refuse(member_id, error, context);
             return None;
         }
         let unchanged = self
@@ -97,26 +97,26 @@ impl ClassicGroup {
             .get(member_id)
             .is_some_and(|m| m.matches(&request.protocols));
         match self.state {
-            ClassicState::PreparingRebalance => self.update_then_rebalance(joining, turn),
+            ClassicState::PreparingRebalance => self.update_then_rebalance(joining, context),
             // It may have missed the response to its last JoinGroup.
-            ClassicState::CompletingRebalance if unchanged => self.tell(joining, turn),
+            ClassicState::CompletingRebalance if unchanged => self.tell(joining, context),
             // A leader rejoins to trigger a new assignment.
             ClassicState::Stable if unchanged && !self.is_leader(member_id) => {
-                self.tell(joining, turn)
+                self.tell(joining, context)
             }
             ClassicState::CompletingRebalance | ClassicState::Stable => {
-                self.update_then_rebalance(joining, turn)
+                self.update_then_rebalance(joining, context)
             }
             ClassicState::Empty => {
-                joining.refuse(member_id, ErrorCode::UnknownMemberId, turn);
+                joining.refuse(member_id, ErrorCode::UnknownMemberId, context);
                 None
             }
         }
     }
 
-    fn tell(&mut self, joining: &Joining<'_>, turn: &mut Turn<'_>) -> Option<Write> {
+    fn tell(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let answer = self.joined(&joining.request.member_id);
-        turn.reply(joining.ticket, answer);
+        context.reply(joining.ticket, answer);
         None
     }
 
@@ -124,7 +124,7 @@ impl ClassicGroup {
         &mut self,
         joining: &Joining<'_>,
         member_id: Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let request = joining.request;
         // The first rebalance may be delayed further.
@@ -148,17 +148,17 @@ impl ClassicGroup {
             is_new: true,
         });
         // A new member has no id for heartbeats, and a disconnect is not detected while its request is parked.
-        self.schedule_session(&member_id, joining.config.new_member_join_timeout_ms, turn);
-        self.rebalance_or_complete_join(joining.config, turn)
+        self.schedule_session(&member_id, joining.config.new_member_join_timeout_ms, context);
+        self.rebalance_or_complete_join(joining.config, context)
     }
 
     fn update_then_rebalance(
         &mut self,
         joining: &Joining<'_>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        self.update_from(joining, &joining.request.member_id, turn);
-        self.rebalance_or_complete_join(joining.config, turn)
+        self.update_from(joining, &joining.request.member_id, context);
+        self.rebalance_or_complete_join(joining.config, context)
     }
 
     /// Updates a member from a JoinGroup request and parks the request.
@@ -166,7 +166,7 @@ impl ClassicGroup {
         &mut self,
         joining: &Joining<'_>,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         let request = joining.request;
         self.update_member(
@@ -175,6 +175,6 @@ impl ClassicGroup {
             joining.rebalance_timeout_ms(),
             request.session_timeout_ms,
         );
-        self.await_join(member_id, joining.ticket, turn);
+        self.await_join(member_id, joining.ticket, context);
     }
 }

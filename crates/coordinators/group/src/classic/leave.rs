@@ -8,14 +8,14 @@ use milena_protocol::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse};
 use crate::classic::Write;
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::config::GroupConfig;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl ClassicGroup {
     /// Returns the error code of the response, and renews the session of a known member.
     pub(crate) fn heartbeat(
         &mut self,
         request: &HeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> ErrorCode {
         let instance_id = request.group_instance_id.as_ref();
         if let Err(error) = self.validate_member(&request.member_id, instance_id) {
@@ -24,7 +24,7 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return ErrorCode::IllegalGeneration;
         }
-        self.reschedule_session(&request.member_id, turn);
+        self.reschedule_session(&request.member_id, context);
         match self.state {
             ClassicState::PreparingRebalance => ErrorCode::RebalanceInProgress,
             ClassicState::CompletingRebalance | ClassicState::Stable => ErrorCode::None,
@@ -36,11 +36,11 @@ impl ClassicGroup {
         &mut self,
         request: &LeaveGroupRequest,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> (LeaveGroupResponse, Option<Write>) {
         let mut members = Vec::with_capacity(request.members.len());
         for member in &request.members {
-            let error = self.leave_one(member, turn).err();
+            let error = self.leave_one(member, context).err();
             members.push(MemberResponse {
                 member_id: member.member_id.clone(),
                 group_instance_id: member.group_instance_id.clone(),
@@ -50,9 +50,9 @@ impl ClassicGroup {
         let left = members.iter().any(|member| member.error_code == 0);
         let write = match self.state {
             ClassicState::Stable | ClassicState::CompletingRebalance if left => {
-                self.rebalance_or_complete_join(config, turn)
+                self.rebalance_or_complete_join(config, context)
             }
-            ClassicState::PreparingRebalance if left => self.maybe_complete_join(turn),
+            ClassicState::PreparingRebalance if left => self.maybe_complete_join(context),
             _ => None,
         };
         let response = LeaveGroupResponse {
@@ -66,7 +66,7 @@ impl ClassicGroup {
     fn leave_one(
         &mut self,
         leaving: &MemberIdentity,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(), ErrorCode> {
         let instance_id = leaving.group_instance_id.as_ref();
         let member_id = if leaving.member_id.is_empty() {
@@ -75,7 +75,7 @@ impl ClassicGroup {
                 .cloned();
             found.ok_or(ErrorCode::UnknownMemberId)?
         } else if self.pending_join.contains(&leaving.member_id) {
-            self.cancel_session(&leaving.member_id, turn);
+            self.cancel_session(&leaving.member_id, context);
             self.remove(&leaving.member_id);
             return Ok(());
         } else {
@@ -84,7 +84,7 @@ impl ClassicGroup {
         };
         let reason = leaving.reason.as_deref().unwrap_or("not provided");
         tracing::debug!(group = %self.id, member = %member_id, reason, "member leaves");
-        self.drop_member(&member_id, turn);
+        self.drop_member(&member_id, context);
         Ok(())
     }
 }

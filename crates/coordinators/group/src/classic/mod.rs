@@ -29,7 +29,7 @@ use milena_protocol::Str;
 
 use crate::config::GroupConfig;
 use crate::record::GroupRecord;
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
 
@@ -53,14 +53,14 @@ impl ClassicGroup {
         after: After,
         result: Result<(), ErrorCode>,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match after {
             After::Assigned {
                 generation,
                 assignment,
-            } => return self.assigned(generation, &assignment, result, config, turn),
-            After::StaticReplaced(change) => self.static_replaced(*change, result, turn),
+            } => return self.assigned(generation, &assignment, result, config, context),
+            After::StaticReplaced(change) => self.static_replaced(*change, result, context),
             After::Emptied => {
                 if let Err(error) = result {
                     tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \

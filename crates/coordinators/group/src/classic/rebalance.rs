@@ -7,17 +7,17 @@ use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
 use crate::classic::{After, Write};
 use crate::config::GroupConfig;
 use crate::joining::{join_error, sync_error};
-use crate::turn::{Timer, Turn, after_ms};
+use crate::context::{Timer, ShardContext, after_ms};
 
 impl ClassicGroup {
     pub(crate) fn rebalance_or_complete_join(
         &mut self,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.state {
-            ClassicState::PreparingRebalance => self.maybe_complete_join(turn),
-            _ => self.prepare_rebalance(config, turn),
+            ClassicState::PreparingRebalance => self.maybe_complete_join(context),
+            _ => self.prepare_rebalance(config, context),
         }
     }
 
@@ -26,17 +26,17 @@ impl ClassicGroup {
     pub(crate) fn prepare_rebalance(
         &mut self,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if self.state == ClassicState::CompletingRebalance {
-            self.reset_assignment(ErrorCode::RebalanceInProgress, turn);
+            self.reset_assignment(ErrorCode::RebalanceInProgress, context);
         }
         self.pending_sync.clear();
-        turn.cancel(&Timer::Sync(self.id.clone()));
+        context.cancel(&Timer::Sync(self.id.clone()));
         let first = self.state == ClassicState::Empty;
-        self.transition(ClassicState::PreparingRebalance, turn);
+        self.transition(ClassicState::PreparingRebalance, context);
         if !first {
-            return self.complete_join_or_wait(turn);
+            return self.complete_join_or_wait(context);
         }
         let delay_ms = config.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
@@ -45,39 +45,39 @@ impl ClassicGroup {
                 delay_ms,
                 remaining_ms,
             },
-            turn,
+            context,
         );
         None
     }
 
-    fn wait_initially(&mut self, delay: InitialDelay, turn: &mut Turn<'_>) {
+    fn wait_initially(&mut self, delay: InitialDelay, context: &mut ShardContext<'_>) {
         self.initial_delay = Some(delay);
-        turn.schedule(
+        context.schedule(
             Timer::Join(self.id.clone()),
-            after_ms(turn.now, delay.delay_ms),
+            after_ms(context.now, delay.delay_ms),
         );
     }
 
-    fn complete_join_or_wait(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
+    fn complete_join_or_wait(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         if self.has_all_members_joined() {
-            return self.complete_join(turn);
+            return self.complete_join(context);
         }
-        self.wait_for_members(turn);
+        self.wait_for_members(context);
         None
     }
 
-    fn wait_for_members(&mut self, turn: &mut Turn<'_>) {
+    fn wait_for_members(&mut self, context: &mut ShardContext<'_>) {
         self.initial_delay = None;
-        let deadline = after_ms(turn.now, self.rebalance_timeout_ms());
-        turn.schedule(Timer::Join(self.id.clone()), deadline);
+        let deadline = after_ms(context.now, self.rebalance_timeout_ms());
+        context.schedule(Timer::Join(self.id.clone()), deadline);
     }
 
     /// Completes as soon as all members have joined, except that the first rebalance always waits for its delay.
-    pub(crate) fn maybe_complete_join(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
+    pub(crate) fn maybe_complete_join(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         let preparing = self.state == ClassicState::PreparingRebalance;
         let first = self.previous_state == ClassicState::Empty;
         if preparing && !first && self.has_all_members_joined() {
-            self.complete_join(turn)
+            self.complete_join(context)
         } else {
             None
         }
@@ -88,7 +88,7 @@ impl ClassicGroup {
     pub(crate) fn join_timer(
         &mut self,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if self.state != ClassicState::PreparingRebalance {
             return None;
@@ -102,37 +102,37 @@ impl ClassicGroup {
                 delay_ms: config.initial_rebalance_delay_ms.min(delay.remaining_ms),
                 remaining_ms: delay.remaining_ms.saturating_sub(delay.delay_ms).max(0),
             };
-            self.wait_initially(next, turn);
+            self.wait_initially(next, context);
             return None;
         }
-        self.complete_join(turn)
+        self.complete_join(context)
     }
 
     /// Starts the next generation with the members that have rejoined and all static members.
-    pub(crate) fn complete_join(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
-        turn.cancel(&Timer::Join(self.id.clone()));
+    pub(crate) fn complete_join(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+        context.cancel(&Timer::Join(self.id.clone()));
         self.initial_delay = None;
         let absent = self.members.values();
         let absent = absent.filter(|m| m.awaiting_join.is_none() && m.instance_id.is_none());
         let absent: Vec<Str> = absent.map(|member| member.id.clone()).collect();
         for member_id in &absent {
             self.remove(member_id);
-            self.cancel_session(member_id, turn);
+            self.cancel_session(member_id, context);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
             // Only static members are left, and none has rejoined. Wait for their sessions to expire.
             reached("a rebalance ends without any of its static members");
-            self.wait_for_members(turn);
+            self.wait_for_members(context);
             return None;
         }
-        self.init_next_generation(turn);
+        self.init_next_generation(context);
         if self.members.is_empty() {
             tracing::info!(group = %self.id, generation = self.generation, "group is empty");
             let record = self.to_record(|_| Default::default());
             let write = Write::new(vec![record]).without_replay();
             return Some(write.after(After::Emptied));
         }
-        self.announce_generation(turn);
+        self.announce_generation(context);
         None
     }
 
@@ -161,27 +161,27 @@ impl ClassicGroup {
         }
     }
 
-    fn announce_generation(&mut self, turn: &mut Turn<'_>) {
+    fn announce_generation(&mut self, context: &mut ShardContext<'_>) {
         tracing::debug!(group = %self.id, generation = self.generation, members = self.members.len(), "generation begins");
         let member_ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in member_ids {
-            self.answer_join(&member_id, turn, |group| group.joined(&member_id));
-            self.reschedule_session(&member_id, turn);
+            self.answer_join(&member_id, context, |group| group.joined(&member_id));
+            self.reschedule_session(&member_id, context);
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
             }
             self.pending_sync.insert(member_id);
         }
         self.sync_generation = self.generation;
-        let deadline = after_ms(turn.now, self.rebalance_timeout_ms());
-        turn.schedule(Timer::Sync(self.id.clone()), deadline);
+        let deadline = after_ms(context.now, self.rebalance_timeout_ms());
+        context.schedule(Timer::Sync(self.id.clone()), deadline);
     }
 
     /// A member that has not sent its SyncGroup in time is removed.
     pub(crate) fn sync_timer(
         &mut self,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let settled = matches!(
             self.state,
@@ -192,14 +192,14 @@ impl ClassicGroup {
         }
         reached("a member does not ask for its assignment in time");
         for member_id in std::mem::take(&mut self.pending_sync) {
-            self.answer_join(&member_id, turn, |_| {
+            self.answer_join(&member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::UnknownMemberId)
             });
-            self.answer_sync(&member_id, turn, || sync_error(ErrorCode::UnknownMemberId));
+            self.answer_sync(&member_id, context, || sync_error(ErrorCode::UnknownMemberId));
             self.remove(&member_id);
-            self.cancel_session(&member_id, turn);
+            self.cancel_session(&member_id, context);
         }
-        self.prepare_rebalance(config, turn)
+        self.prepare_rebalance(config, context)
     }
 
     /// Expires the session of a member or a pending member.
@@ -207,41 +207,41 @@ impl ClassicGroup {
         &mut self,
         member_id: &Str,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if self.pending_join.contains(member_id) {
             self.remove(member_id);
-            return self.complete_if_joined(turn);
+            return self.complete_if_joined(context);
         }
         let member = self.members.get(member_id)?;
         if member.has_satisfied_heartbeat() {
             return None;
         }
         tracing::info!(group = %self.id, member = %member_id, "session timed out");
-        self.drop_member(member_id, turn);
+        self.drop_member(member_id, context);
         match self.state {
             ClassicState::Stable | ClassicState::CompletingRebalance => {
-                self.rebalance_or_complete_join(config, turn)
+                self.rebalance_or_complete_join(config, context)
             }
-            ClassicState::PreparingRebalance => self.complete_if_joined(turn),
+            ClassicState::PreparingRebalance => self.complete_if_joined(context),
             ClassicState::Empty => None,
         }
     }
 
-    fn complete_if_joined(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
+    fn complete_if_joined(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
         if self.state == ClassicState::PreparingRebalance && self.has_all_members_joined() {
-            self.complete_join(turn)
+            self.complete_join(context)
         } else {
             None
         }
     }
 
     /// Removes a member and fails its parked requests, so that it rejoins if it is still alive.
-    pub(crate) fn drop_member(&mut self, member_id: &Str, turn: &mut Turn<'_>) {
+    pub(crate) fn drop_member(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         let unknown = ErrorCode::UnknownMemberId;
-        self.answer_join(member_id, turn, |_| join_error(Str::EMPTY, unknown));
-        self.answer_sync(member_id, turn, || sync_error(unknown));
-        self.cancel_session(member_id, turn);
+        self.answer_join(member_id, context, |_| join_error(Str::EMPTY, unknown));
+        self.answer_sync(member_id, context, || sync_error(unknown));
+        self.cancel_session(member_id, context);
         self.remove(member_id);
     }
 }

@@ -8,7 +8,7 @@ use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::Protocol;
 use crate::classic::{After, Write};
 use crate::joining::{Joining, join_error, sync_error};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// The first version that can make a static leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
@@ -36,26 +36,26 @@ impl ClassicGroup {
         joining: &Joining<'_>,
         old: &Str,
         new: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let before = self.remember(joining, old, new)?;
-        self.fence(old, turn);
+        self.fence(old, context);
         self.replace_member_id(&before.instance_id, old, new);
         let context = joining.context;
         self.set_client(new, (context.client_id.detached(), context.host()));
-        self.reschedule_session(new, turn);
-        self.update_from(joining, new, turn);
+        self.reschedule_session(new, context);
+        self.update_from(joining, new, context);
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
                 let after = After::StaticReplaced(Box::new(before));
                 Some(Write::new(vec![record]).without_replay().after(after))
             }
-            ClassicState::Stable => self.rebalance_or_complete_join(joining.config, turn),
+            ClassicState::Stable => self.rebalance_or_complete_join(joining.config, context),
             // The leader may be assigning to the old id right now.
-            ClassicState::CompletingRebalance => self.prepare_rebalance(joining.config, turn),
+            ClassicState::CompletingRebalance => self.prepare_rebalance(joining.config, context),
             ClassicState::PreparingRebalance | ClassicState::Empty => {
-                self.maybe_complete_join(turn)
+                self.maybe_complete_join(context)
             }
         }
     }
@@ -85,12 +85,12 @@ impl ClassicGroup {
     }
 
     /// Fences the client that uses the old id.
-    fn fence(&mut self, member_id: &Str, turn: &mut Turn<'_>) {
+    fn fence(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         let fenced = ErrorCode::FencedInstanceId;
         let answer = join_error(member_id.clone(), fenced);
-        self.answer_join(member_id, turn, |_| answer);
-        self.answer_sync(member_id, turn, || sync_error(fenced));
-        self.cancel_session(member_id, turn);
+        self.answer_join(member_id, context, |_| answer);
+        self.answer_sync(member_id, context, || sync_error(fenced));
+        self.cancel_session(member_id, context);
     }
 
     /// Handles the result of writing the new id. If a rebalance has started meanwhile, the JoinGroup becomes part of
@@ -99,7 +99,7 @@ impl ClassicGroup {
         &mut self,
         change: StaticReplaced,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         if self.state != ClassicState::Stable || self.generation != change.generation {
             return;
@@ -107,9 +107,9 @@ impl ClassicGroup {
         match result {
             Ok(()) => {
                 let answer = |group: &ClassicGroup| group.replaced_answer(&change);
-                self.answer_join(&change.new_member, turn, answer);
+                self.answer_join(&change.new_member, context, answer);
             }
-            Err(error) => self.undo_static_replacement(change, error, turn),
+            Err(error) => self.undo_static_replacement(change, error, context),
         }
     }
 
@@ -133,7 +133,7 @@ impl ClassicGroup {
         &mut self,
         change: StaticReplaced,
         error: ErrorCode,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         reached("a static member's new id can't be recorded");
         let waits = self
@@ -151,9 +151,9 @@ impl ClassicGroup {
                 members: Vec::new(),
                 ..group.joined(&change.new_member)
             };
-            self.answer_join(&change.new_member, turn, answer);
+            self.answer_join(&change.new_member, context, answer);
         }
-        self.fence(&change.new_member, turn);
+        self.fence(&change.new_member, context);
         self.replace_member_id(&change.instance_id, &change.new_member, &change.old_member);
         self.set_client(&change.old_member, change.old_client);
         self.update_member(
@@ -162,15 +162,15 @@ impl ClassicGroup {
             change.rebalance_timeout_ms,
             change.session_timeout_ms,
         );
-        self.reschedule_session(&change.old_member, turn);
+        self.reschedule_session(&change.old_member, context);
     }
 
     /// Completes the parked requests of all members.
-    pub(crate) fn turn_away(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+    pub(crate) fn reject_parked(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let answer = join_error(member_id.clone(), error);
-            self.answer_join(&member_id, turn, |_| answer);
-            self.answer_sync(&member_id, turn, || sync_error(error));
+            self.answer_join(&member_id, context, |_| answer);
+            self.answer_sync(&member_id, context, || sync_error(error));
         }
     }
 
@@ -178,14 +178,14 @@ impl ClassicGroup {
     pub(crate) fn answer_sync(
         &mut self,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
         answer: impl FnOnce() -> milena_protocol::SyncGroupResponse,
     ) -> bool {
         let member = self.members.get_mut(member_id);
         let Some(ticket) = member.and_then(|member| member.awaiting_sync.take()) else {
             return false;
         };
-        turn.reply(ticket, answer());
+        context.reply(ticket, answer());
         true
     }
 }

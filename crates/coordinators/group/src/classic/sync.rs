@@ -11,27 +11,27 @@ use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::{After, Write};
 use crate::config::GroupConfig;
 use crate::joining::sync_error;
-use crate::turn::{Timer, Turn};
+use crate::context::{Timer, ShardContext};
 
 impl ClassicGroup {
     pub(crate) fn sync(
         &mut self,
         ticket: Ticket<SyncGroupResponse>,
         request: SyncGroupRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Err(error) = self.validate_sync(&request) {
-            turn.reply(ticket, sync_error(error));
+            context.reply(ticket, sync_error(error));
             return None;
         }
-        self.synced(&request.member_id, turn);
+        self.synced(&request.member_id, context);
         match self.state {
             ClassicState::Stable => {
                 let answer = self.assignment_of(&request.member_id);
-                turn.reply(ticket, answer);
+                context.reply(ticket, answer);
                 None
             }
-            _ => self.await_assignment(ticket, &request, turn),
+            _ => self.await_assignment(ticket, &request, context),
         }
     }
 
@@ -57,10 +57,10 @@ impl ClassicGroup {
         }
     }
 
-    fn synced(&mut self, member_id: &Str, turn: &mut Turn<'_>) {
+    fn synced(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         self.pending_sync.remove(member_id);
         if self.pending_sync.is_empty() {
-            turn.cancel(&Timer::Sync(self.id.clone()));
+            context.cancel(&Timer::Sync(self.id.clone()));
         }
     }
 
@@ -69,11 +69,11 @@ impl ClassicGroup {
         &mut self,
         ticket: Ticket<SyncGroupResponse>,
         request: &SyncGroupRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let member_id = &request.member_id;
         // The member has resent SyncGroup on a new connection, so the earlier request is completed.
-        self.answer_sync(member_id, turn, || {
+        self.answer_sync(member_id, context, || {
             sync_error(ErrorCode::RebalanceInProgress)
         });
         self.members.get_mut(member_id)?.awaiting_sync = Some(ticket);
@@ -101,27 +101,27 @@ impl ClassicGroup {
         assignment: &BTreeMap<Str, Bytes>,
         result: Result<(), ErrorCode>,
         config: &GroupConfig,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if self.state != ClassicState::CompletingRebalance || generation != self.generation {
             return None;
         }
         if let Err(error) = result {
             self.warn_of_lost_assignment(error);
-            self.reset_assignment(append_error(error), turn);
-            return self.rebalance_or_complete_join(config, turn);
+            self.reset_assignment(append_error(error), context);
+            return self.rebalance_or_complete_join(config, context);
         }
         for member in self.members.values_mut() {
             member.assignment = assignment.get(&member.id).cloned().unwrap_or_default();
         }
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             let answer = self.assignment_of(&member_id);
-            if self.answer_sync(&member_id, turn, || answer) {
+            if self.answer_sync(&member_id, context, || answer) {
                 // Session timeouts were ignored while the member waited.
-                self.reschedule_session(&member_id, turn);
+                self.reschedule_session(&member_id, context);
             }
         }
-        self.transition(ClassicState::Stable, turn);
+        self.transition(ClassicState::Stable, context);
         None
     }
 
@@ -150,13 +150,13 @@ impl ClassicGroup {
     }
 
     /// Clears all assignments and fails the parked SyncGroup requests with the error.
-    pub(crate) fn reset_assignment(&mut self, error: ErrorCode, turn: &mut Turn<'_>) {
+    pub(crate) fn reset_assignment(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.assignment = Bytes::new();
             }
-            if self.answer_sync(&member_id, turn, || sync_error(error)) {
-                self.reschedule_session(&member_id, turn);
+            if self.answer_sync(&member_id, context, || sync_error(error)) {
+                self.reschedule_session(&member_id, context);
             }
         }
     }

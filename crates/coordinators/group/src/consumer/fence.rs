@@ -10,7 +10,7 @@ use crate::consumer::heartbeat::Change;
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::{ConsumerGroups, Write};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::turn::{Timer, Turn, after_ms};
+use crate::context::{Timer, ShardContext, after_ms};
 
 impl ConsumerGroups {
     /// Removes members and bumps the group epoch, so that their partitions are reassigned.
@@ -18,10 +18,10 @@ impl ConsumerGroups {
         &mut self,
         group: &Arc<ConsumerGroup>,
         members: &[Arc<ConsumerMember>],
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Write {
         for member in members {
-            cancel_member_timers(&group.id, &member.id, turn);
+            cancel_member_timers(&group.id, &member.id, context);
         }
         let mut change = Change {
             group: group.clone(),
@@ -61,23 +61,23 @@ impl ConsumerGroups {
         &self,
         group: &ConsumerGroup,
         member: &ConsumerMember,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         let timeout_ms = match &member.classic {
             Some(classic) => classic.session_timeout_ms,
             None => self.settings_of(&group.id).session_timeout_ms,
         };
-        schedule_session(group, member, timeout_ms, turn);
+        schedule_session(group, member, timeout_ms, context);
     }
 
     /// Restarts all sessions with the group's timeout after the group is loaded.
-    pub(crate) fn load(&self, group: &ConsumerGroup, turn: &mut Turn<'_>) {
+    pub(crate) fn load(&self, group: &ConsumerGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members.values() {
-            schedule_session(group, member, timeout_ms, turn);
+            schedule_session(group, member, timeout_ms, context);
             if member.state == MemberState::UnrevokedPartitions {
                 let timer = Timer::Rebalance(group.id.clone(), member.id.clone());
-                turn.schedule(timer, after_ms(turn.now, member.rebalance_timeout_ms));
+                context.schedule(timer, after_ms(context.now, member.rebalance_timeout_ms));
             }
         }
     }
@@ -157,13 +157,13 @@ fn schedule_session(
     group: &ConsumerGroup,
     member: &ConsumerMember,
     timeout_ms: i32,
-    turn: &mut Turn<'_>,
+    context: &mut ShardContext<'_>,
 ) {
     let timer = Timer::Session(group.id.clone(), member.id.clone());
-    turn.schedule(timer, after_ms(turn.now, timeout_ms));
+    context.schedule(timer, after_ms(context.now, timeout_ms));
 }
 
-pub(crate) fn cancel_member_timers(group_id: &Str, member_id: &Str, turn: &mut Turn<'_>) {
+pub(crate) fn cancel_member_timers(group_id: &Str, member_id: &Str, context: &mut ShardContext<'_>) {
     let ids = || (group_id.clone(), member_id.clone());
     for timer in [
         Timer::Session,
@@ -172,6 +172,6 @@ pub(crate) fn cancel_member_timers(group_id: &Str, member_id: &Str, turn: &mut T
         Timer::ClassicSync,
     ] {
         let (group_id, member_id) = ids();
-        turn.cancel(&timer(group_id, member_id));
+        context.cancel(&timer(group_id, member_id));
     }
 }

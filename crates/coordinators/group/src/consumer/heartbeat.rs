@@ -17,7 +17,7 @@ use crate::consumer::{After, ConsumerGroups, Refusal, Resolve, Write};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{check_room, instance_in_use, unknown_member, wrong_epoch, wrong_instance};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::turn::{Timer, Turn, after_ms, may_assign};
+use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// A pending change of a group: its current state and the records so far.
 pub(crate) struct Change {
@@ -52,13 +52,13 @@ impl ConsumerGroups {
         change: &mut Change,
         context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(ConsumerMember, ConsumerMember), Refusal> {
         let joins = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_ref();
         self.check_room(&change.group, &request.member_id, instance_id)?;
         let member_id = if request.member_id.is_empty() {
-            Str::from(Uuid::random(turn.prng).to_string())
+            Str::from(Uuid::random(context.prng).to_string())
         } else {
             request.member_id.detached()
         };
@@ -74,8 +74,8 @@ impl ConsumerGroups {
             new,
             reported,
         };
-        let noted = self.note(change, &changed, turn)?;
-        let new = self.advance(change, &changed, &noted, turn)?;
+        let noted = self.note(change, &changed, context)?;
+        let new = self.advance(change, &changed, &noted, context)?;
         Ok((old, new))
     }
 
@@ -131,7 +131,7 @@ impl ConsumerGroups {
         &mut self,
         change: &mut Change,
         changed: &Changed<'_>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<Noted, Refusal> {
         let group = change.group.clone();
         let (old, new) = (changed.old, &changed.new);
@@ -141,14 +141,14 @@ impl ConsumerGroups {
             change.records.push(group.record(record));
         }
         let topics_changed = old.topics != new.topics;
-        let regex = self.update_regexes(change, old, new, turn.now)?;
+        let regex = self.update_regexes(change, old, new, context.now)?;
         let bump = if new.uses_classic_protocol() {
             regex.changed
         } else {
             regex.resolved || self.preference_changed(&group, old, new)
         };
         let bump = bump || topics_changed;
-        let (epoch, homogeneous) = self.update_epoch(change, old, new, bump, turn);
+        let (epoch, homogeneous) = self.update_epoch(change, old, new, bump, context);
         Ok(Noted {
             epoch,
             homogeneous,
@@ -166,15 +166,15 @@ impl ConsumerGroups {
         change: &mut Change,
         changed: &Changed<'_>,
         noted: &Noted,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, Refusal> {
-        let (epoch, partitions) = self.update_target(change, changed, noted, turn);
+        let (epoch, partitions) = self.update_target(change, changed, noted, context);
         let target = Target {
             epoch,
             partitions: &partitions,
             subscription_changed: noted.subscription_changed,
         };
-        self.reconcile(change, &changed.new, &target, changed.reported, turn)
+        self.reconcile(change, &changed.new, &target, changed.reported, context)
     }
 
     fn preference_changed(
@@ -199,10 +199,10 @@ impl ConsumerGroups {
         old: &ConsumerMember,
         new: &ConsumerMember,
         bump: bool,
-        turn: &Turn<'_>,
+        context: &ShardContext<'_>,
     ) -> (i32, Option<bool>) {
         let group = change.group.clone();
-        if !bump && !self.is_stale(&group, turn.now) {
+        if !bump && !self.is_stale(&group, context.now) {
             return (group.epoch, None);
         }
         let subscriptions = group.subscriptions_with(old, new);
@@ -221,7 +221,7 @@ impl ConsumerGroups {
             change.records.push(group.epoch_record(epoch, hash));
             tracing::debug!(group = %group.id, epoch, "bumped the group epoch");
         }
-        self.mark_fresh(&group.id, epoch, turn.now);
+        self.mark_fresh(&group.id, epoch, context.now);
         if group.has_partition_metadata {
             let record = ConsumerRecord::PartitionMetadata(None);
             change.records.push(group.record(record));
@@ -234,11 +234,11 @@ impl ConsumerGroups {
         change: &mut Change,
         changed: &Changed<'_>,
         noted: &Noted,
-        turn: &Turn<'_>,
+        context: &ShardContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let group = change.group.clone();
         let (old, new, epoch) = (changed.old, &changed.new, noted.epoch);
-        if group.assignment_epoch >= epoch || !self.may_assign(&group, turn) {
+        if group.assignment_epoch >= epoch || !self.may_assign(&group, context) {
             let target = group.target_of(&new.id, new.instance_id.as_ref());
             return (group.assignment_epoch, target);
         }
@@ -252,16 +252,16 @@ impl ConsumerGroups {
                 is_homogeneous(&group.regexes, &group.subscriptions, group.members.len())
             }),
             assignor: preferred.unwrap_or_else(|| self.default_assignor()),
-            now: turn.now,
+            now: context.now,
         };
         let target = targeting.assign(new, &mut change.records);
         (epoch, target)
     }
 
     /// Whether `consumer.assignment.interval.ms` allows a new target assignment now.
-    pub(crate) fn may_assign(&self, group: &ConsumerGroup, turn: &Turn<'_>) -> bool {
+    pub(crate) fn may_assign(&self, group: &ConsumerGroup, context: &ShardContext<'_>) -> bool {
         let interval_ms = self.settings_of(&group.id).assignment_interval_ms;
-        may_assign(group.assignment_timestamp, interval_ms, turn.now)
+        may_assign(group.assignment_timestamp, interval_ms, context.now)
     }
 
     pub(crate) fn reconcile(
@@ -270,7 +270,7 @@ impl ConsumerGroups {
         member: &ConsumerMember,
         target: &Target<'_>,
         reported: Option<&Reported>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, Refusal> {
         let group = change.group.clone();
         let reconciling = Reconciling {
@@ -291,9 +291,9 @@ impl ConsumerGroups {
         if !next.uses_classic_protocol() {
             let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
             if next.state == MemberState::UnrevokedPartitions {
-                turn.schedule(timer, after_ms(turn.now, next.rebalance_timeout_ms))
+                context.schedule(timer, after_ms(context.now, next.rebalance_timeout_ms))
             } else {
-                turn.cancel(&timer)
+                context.cancel(&timer)
             }
         }
         Ok(next)

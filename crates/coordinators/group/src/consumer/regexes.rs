@@ -13,7 +13,7 @@ use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
 use crate::consumer::{ConsumerGroups, Refusal, Resolve, Write, refuse};
 use crate::record::{ConsumerRecord, Resolved};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// The minimum interval between two resolutions for one group.
 const REFRESH_INTERVAL_MS_MIN: i64 = 10_000;
@@ -95,7 +95,7 @@ impl ConsumerGroups {
         resolve: &Resolve,
         group: Option<Arc<ConsumerGroup>>,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (group_id, regexes) = (&resolve.group, &resolve.regexes);
         self.watch.resolving.remove(group_id);
@@ -117,7 +117,7 @@ impl ConsumerGroups {
             let new = Resolved {
                 topics: Arc::new(topics),
                 version,
-                timestamp: turn.now.wall.0,
+                timestamp: context.now.wall.0,
             };
             let old = group.resolved.get(regex).cloned().unwrap_or_default();
             if old.topics != new.topics {
@@ -132,7 +132,7 @@ impl ConsumerGroups {
         if bump || hash != group.metadata_hash {
             let epoch = group.epoch + 1;
             records.push(group.epoch_record(epoch, hash));
-            self.mark_fresh(group_id, epoch, turn.now);
+            self.mark_fresh(group_id, epoch, context.now);
         }
         Some(Write::new(records))
     }

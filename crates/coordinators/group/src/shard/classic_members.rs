@@ -26,18 +26,18 @@ use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::joining::{CONSUMER_PROTOCOL_TYPE, Joining, MEMBER_ID_REQUIRED_FROM};
 use crate::shard::migrate::Downgrade;
 use crate::shard::{After, GroupShard, Write};
-use crate::turn::{Timer, Turn, after_ms};
+use crate::context::{Timer, ShardContext, after_ms};
 
 impl GroupShard {
     pub(crate) fn join_consumer(
         &mut self,
         joining: &Joining<'_>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        match self.decide_join(joining, turn) {
+        match self.decide_join(joining, context) {
             Ok(write) => Some(write),
             Err((member_id, code)) => {
-                joining.refuse(&member_id, code, turn);
+                joining.refuse(&member_id, code, context);
                 None
             }
         }
@@ -47,7 +47,7 @@ impl GroupShard {
     fn decide_join(
         &mut self,
         joining: &Joining<'_>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<Write, (Str, ErrorCode)> {
         let request = joining.request;
         let instance_id = request.group_instance_id.as_ref();
@@ -59,7 +59,7 @@ impl GroupShard {
         let change = self.consumer_group_for(&request.group_id, false);
         let mut change = change.map_err(refused)?;
         let member_id = if unknown {
-            Str::from(Uuid::random(turn.prng).to_string())
+            Str::from(Uuid::random(context.prng).to_string())
         } else {
             request.member_id.detached()
         };
@@ -78,7 +78,7 @@ impl GroupShard {
             Some(id) => static_member(&mut change, &member_id, id, unknown, true),
         };
         let old = old.map_err(refused)?;
-        self.take_in(change, joining, &old, turn).map_err(refused)
+        self.take_in(change, joining, &old, context).map_err(refused)
     }
 
     fn take_in(
@@ -86,7 +86,7 @@ impl GroupShard {
         mut change: Change,
         joining: &Joining<'_>,
         old: &ConsumerMember,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<Write, Refusal> {
         let protocol = &joining.request.protocols[0];
         let subscription = Subscription::read(&protocol.metadata, &*self.topics);
@@ -102,7 +102,7 @@ impl GroupShard {
             new: member_of(old, joining, subscription),
             reported: Some(&owned),
         };
-        let noted = self.consumer.note(&mut change, &changed, turn)?;
+        let noted = self.consumer.note(&mut change, &changed, context)?;
         if let Some(replaced) = replaced {
             let stale = group.assignment_epoch < noted.epoch;
             let mut new = changed.new;
@@ -114,7 +114,7 @@ impl GroupShard {
                 };
                 new = self
                     .consumer
-                    .reconcile(&mut change, &new, &target, Some(&owned), turn)?;
+                    .reconcile(&mut change, &new, &target, Some(&owned), context)?;
             }
             let downgrade = Downgrade {
                 group: &group,
@@ -122,14 +122,14 @@ impl GroupShard {
                 joining: Some(&new),
                 rebalances: stale,
             };
-            let write = self.downgrade(&downgrade, change.records, turn)?;
+            let write = self.downgrade(&downgrade, change.records, context)?;
             return Ok(write.answer(joining.ticket, joined(&new)));
         }
-        let new = self.consumer.advance(&mut change, &changed, &noted, turn)?;
-        turn.cancel(&Timer::ClassicJoin(group.id.clone(), new.id.clone()));
-        self.consumer.schedule_member_session(&group, &new, turn);
+        let new = self.consumer.advance(&mut change, &changed, &noted, context)?;
+        context.cancel(&Timer::ClassicJoin(group.id.clone(), new.id.clone()));
+        self.consumer.schedule_member_session(&group, &new, context);
         let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
-        turn.schedule(sync, after_ms(turn.now, joining.rebalance_timeout_ms()));
+        context.schedule(sync, after_ms(context.now, joining.rebalance_timeout_ms()));
         let write = self.consumer.write_of(change, joining.context);
         let write = write.map_after(After::Consumer);
         Ok(write.answer(joining.ticket, joined(&new)))
@@ -140,7 +140,7 @@ impl GroupShard {
         &mut self,
         group: &ConsumerGroup,
         request: &SyncGroupRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<SyncGroupResponse, ErrorCode> {
         let instance_id = request.group_instance_id.as_ref();
         let member = classic_member(group, &request.member_id, instance_id)?;
@@ -155,15 +155,15 @@ impl GroupShard {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // A member that is revoking partitions has already joined, and rejoins when it is done.
-        if self.is_behind(group, member, turn) && member.state != MemberState::UnrevokedPartitions {
-            await_join(group, member, turn);
+        if self.is_behind(group, member, context) && member.state != MemberState::UnrevokedPartitions {
+            await_join(group, member, context);
             return Err(ErrorCode::RebalanceInProgress);
         }
         let owned = embedded::of_owned(&member.assigned);
         let assignment = embedded::write_assignment(owned, &protocol.metadata, &*self.topics);
         let assignment = assignment.map_err(|_| ErrorCode::UnknownServerError)?;
-        turn.cancel(&Timer::ClassicSync(group.id.clone(), member.id.clone()));
-        self.consumer.schedule_member_session(group, member, turn);
+        context.cancel(&Timer::ClassicSync(group.id.clone(), member.id.clone()));
+        self.consumer.schedule_member_session(group, member, context);
         Ok(SyncGroupResponse {
             protocol_type: request.protocol_type.clone(),
             protocol_name: request.protocol_name.clone(),
@@ -176,7 +176,7 @@ impl GroupShard {
         &mut self,
         group: &ConsumerGroup,
         request: &HeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> ErrorCode {
         let instance_id = request.group_instance_id.as_ref();
         let member = match classic_member(group, &request.member_id, instance_id) {
@@ -186,9 +186,9 @@ impl GroupShard {
         if request.generation_id != member.epoch {
             return ErrorCode::IllegalGeneration;
         }
-        self.consumer.schedule_member_session(group, member, turn);
+        self.consumer.schedule_member_session(group, member, context);
         let rejoins = match member.state {
-            _ if self.is_behind(group, member, turn) => true,
+            _ if self.is_behind(group, member, context) => true,
             MemberState::UnrevokedPartitions => true,
             MemberState::UnreleasedPartitions => !waits_for_others(group, member),
             MemberState::Stable | MemberState::Unknown => false,
@@ -196,16 +196,16 @@ impl GroupShard {
         if !rejoins {
             return ErrorCode::None;
         }
-        await_join(group, member, turn);
+        await_join(group, member, context);
         ErrorCode::RebalanceInProgress
     }
 
     /// Whether there is a newer target than the member has. If all members use the classic protocol, the next target is
     /// computed when one of them rejoins. (Kafka makes them wait.)
-    fn is_behind(&self, group: &ConsumerGroup, member: &ConsumerMember, turn: &Turn<'_>) -> bool {
+    fn is_behind(&self, group: &ConsumerGroup, member: &ConsumerMember, context: &ShardContext<'_>) -> bool {
         let alone = group.classic_members == group.members.len();
         let due =
-            alone && group.epoch > group.assignment_epoch && self.consumer.may_assign(group, turn);
+            alone && group.epoch > group.assignment_epoch && self.consumer.may_assign(group, context);
         member.epoch < group.assignment_epoch || due
     }
 
@@ -214,7 +214,7 @@ impl GroupShard {
         &mut self,
         group: &Arc<ConsumerGroup>,
         request: &LeaveGroupRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> (LeaveGroupResponse, Write) {
         let mut members = Vec::with_capacity(request.members.len());
         let mut leaving: Vec<Arc<ConsumerMember>> = Vec::new();
@@ -236,7 +236,7 @@ impl GroupShard {
             members,
             ..Default::default()
         };
-        (response, self.fence(group, leaving, turn))
+        (response, self.fence(group, leaving, context))
     }
 }
 
@@ -351,9 +351,9 @@ fn waits_for_others(group: &ConsumerGroup, member: &ConsumerMember) -> bool {
 }
 
 /// A member that must rejoin has the rebalance timeout to do so.
-fn await_join(group: &ConsumerGroup, member: &ConsumerMember, turn: &mut Turn<'_>) {
+fn await_join(group: &ConsumerGroup, member: &ConsumerMember, context: &mut ShardContext<'_>) {
     let timer = Timer::ClassicJoin(group.id.clone(), member.id.clone());
-    if turn.deadline(&timer).is_none() {
-        turn.schedule(timer, after_ms(turn.now, member.rebalance_timeout_ms));
+    if context.deadline(&timer).is_none() {
+        context.schedule(timer, after_ms(context.now, member.rebalance_timeout_ms));
     }
 }

@@ -12,13 +12,13 @@ use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberS
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
 use crate::shard::{After, GroupShard, Write};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 impl GroupShard {
     pub(crate) fn leave_consumer(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, ConsumerGroupHeartbeatResponse), Refusal> {
         let mut change = self.consumer_group_for(&request.group_id, false)?;
         let group = change.group.clone();
@@ -41,7 +41,7 @@ impl GroupShard {
             return Ok((Write::new(change.records), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves");
-        Ok((self.fence(&group, vec![Arc::new(member)], turn), response))
+        Ok((self.fence(&group, vec![Arc::new(member)], context), response))
     }
 
     /// Removes members, and downgrades the group when the last consumer protocol member leaves.
@@ -49,7 +49,7 @@ impl GroupShard {
         &mut self,
         group: &Arc<ConsumerGroup>,
         members: Vec<Arc<ConsumerMember>>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Write {
         if members.is_empty() {
             return Write::new(Vec::new());
@@ -61,12 +61,12 @@ impl GroupShard {
                 joining: None,
                 rebalances: true,
             };
-            match self.downgrade(&downgrade, Vec::new(), turn) {
+            match self.downgrade(&downgrade, Vec::new(), context) {
                 Ok(write) => return write,
                 Err(refusal) => tracing::warn!(group = %group.id, why = refusal.message),
             }
         }
-        let write = self.consumer.fence(group, &members, turn);
+        let write = self.consumer.fence(group, &members, context);
         write.map_after(After::Consumer)
     }
 
@@ -76,12 +76,12 @@ impl GroupShard {
         group_id: &Str,
         member_id: &Str,
         why: &str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?.clone();
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: {why}");
-        Some(self.fence(&group, vec![member], turn))
+        Some(self.fence(&group, vec![member], context))
     }
 
     /// Handles a member that did not revoke its partitions in time.
@@ -89,7 +89,7 @@ impl GroupShard {
         &mut self,
         group_id: &Str,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?;
@@ -100,7 +100,7 @@ impl GroupShard {
                 group_id,
                 member_id,
                 "it did not release its revoked partitions in time",
-                turn,
+                context,
             )
         } else {
             None

@@ -24,7 +24,7 @@ use crate::consumer::{Refusal, refuse};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::shard::{After, Group, GroupShard, Write};
 use crate::topics::Topics;
-use crate::turn::{Timer, Turn};
+use crate::context::{Timer, ShardContext};
 
 /// The planned change to a consumer group.
 pub(crate) struct Downgrade<'a> {
@@ -150,17 +150,17 @@ impl GroupShard {
 
     /// The upgrade will be written, so members that wait for a classic rebalance must rejoin. If the write fails, the
     /// classic group remains and its timers keep running.
-    pub(crate) fn announce_upgrade(&mut self, group: &ConsumerGroup, turn: &mut Turn<'_>) {
+    pub(crate) fn announce_upgrade(&mut self, group: &ConsumerGroup, context: &mut ShardContext<'_>) {
         reached("a classic group becomes a consumer group");
         tracing::info!(group = %group.id, "converting a classic group to a consumer group");
         if let Some(classic) = self.classic_mut(&group.id) {
-            classic.turn_away(ErrorCode::RebalanceInProgress, turn);
+            classic.reject_parked(ErrorCode::RebalanceInProgress, context);
         }
         for member in group
             .members()
             .filter(|member| member.uses_classic_protocol())
         {
-            self.consumer.schedule_member_session(group, member, turn);
+            self.consumer.schedule_member_session(group, member, context);
         }
     }
 
@@ -197,10 +197,10 @@ impl GroupShard {
         &mut self,
         change: &Downgrade<'_>,
         mut records: Vec<GroupRecord>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<Write, Refusal> {
         let group = change.group;
-        let classic = classic_of(change, &*self.topics, turn);
+        let classic = classic_of(change, &*self.topics, context);
         let Ok(classic) = classic else {
             let why = format!(
                 "Cannot downgrade the consumer group {}: a subscription is malformed.",
@@ -215,10 +215,10 @@ impl GroupShard {
         group.end(renamed.map(|(new, old)| (&old.id, &new.id)), &mut records);
         records.push(classic.to_record(|member| member.assignment.clone()));
         for member in group.members() {
-            cancel_member_timers(&group.id, &member.id, turn);
+            cancel_member_timers(&group.id, &member.id, context);
         }
-        turn.cancel(&Timer::Join(group.id.clone()));
-        turn.cancel(&Timer::Sync(group.id.clone()));
+        context.cancel(&Timer::Join(group.id.clone()));
+        context.cancel(&Timer::Sync(group.id.clone()));
         self.remove_group(&group.id);
         let classic = Group::Classic(Box::new(classic));
         self.insert_group(group.id.clone(), classic);
@@ -226,10 +226,10 @@ impl GroupShard {
         if let Some(classic) = self.classic_mut(&group.id) {
             let members: Vec<Str> = classic.member_ids().cloned().collect();
             for member_id in &members {
-                classic.reschedule_session(member_id, turn);
+                classic.reschedule_session(member_id, context);
             }
             if change.rebalances {
-                let write = classic.prepare_rebalance(&config, turn);
+                let write = classic.prepare_rebalance(&config, context);
                 debug_assert!(write.is_none(), "no member has joined yet");
             }
         }
@@ -242,7 +242,7 @@ impl GroupShard {
         &mut self,
         group: Arc<ConsumerGroup>,
         error: ErrorCode,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         if error == ErrorCode::RequestTimedOut {
             // The records are in the log, and may yet be committed.
@@ -252,14 +252,14 @@ impl GroupShard {
             return;
         };
         reached("a consumer group stays one because the change can't be recorded");
-        classic.turn_away(append_error(error), turn);
+        classic.reject_parked(append_error(error), context);
         for member_id in classic.member_ids().cloned().collect::<Vec<_>>() {
-            classic.cancel_session(&member_id, turn);
+            classic.cancel_session(&member_id, context);
         }
-        turn.cancel(&Timer::Join(group.id.clone()));
+        context.cancel(&Timer::Join(group.id.clone()));
         self.remove_group(&group.id);
         for member in group.members() {
-            self.consumer.schedule_member_session(&group, member, turn);
+            self.consumer.schedule_member_session(&group, member, context);
         }
         self.insert_group(group.id.clone(), Group::Consumer(group));
     }
@@ -339,10 +339,10 @@ fn target_of(member: &ConsumerMember) -> Partitions {
 fn classic_of(
     change: &Downgrade<'_>,
     topics: &dyn Topics,
-    turn: &Turn<'_>,
+    context: &ShardContext<'_>,
 ) -> Result<ClassicGroup, Unusable> {
     let group = change.group;
-    let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, turn.now.wall.0);
+    let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, context.now.wall.0);
     let leaving: BTreeSet<&Str> = change.leaving.iter().map(|member| &member.id).collect();
     for member in group
         .members()

@@ -30,7 +30,7 @@ use crate::record::{ConsumerRecord, GroupRecord, SeenVersions, ShareGroupRecord,
 use crate::share::{self, ShareGroup, ShareGroups};
 use crate::streams::{StreamsGroup, StreamsGroups};
 use crate::topics::Topics;
-use crate::turn::{StateTask, Timer, Turn};
+use crate::context::{StateTask, Timer, ShardContext};
 
 pub use seen::SeenGroup;
 
@@ -246,9 +246,9 @@ impl GroupShard {
         Write::new(records).divisible()
     }
 
-    fn schedule_expiry(&self, turn: &mut Turn<'_>) {
+    fn schedule_expiry(&self, context: &mut ShardContext<'_>) {
         let interval = Duration::from_millis(self.config.offsets_retention_check_interval_ms);
-        turn.schedule(Timer::Expire, turn.now.mono + interval);
+        context.schedule(Timer::Expire, context.now.mono + interval);
     }
 
     // Replay.
@@ -322,7 +322,7 @@ impl GroupShard {
         ticket: Ticket<JoinGroupResponse>,
         replaced: Option<Group>,
         error: ErrorCode,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         let code = append_error(error);
         let Some(group) = self.classic_mut(id) else {
@@ -333,7 +333,7 @@ impl GroupShard {
             .values()
             .find(|member| member.awaiting_join == Some(ticket));
         if let Some(member_id) = waits.map(|member| member.id.clone()) {
-            group.answer_join(&member_id, turn, |_| join_error(Str::EMPTY, code));
+            group.answer_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
         if error == ErrorCode::RequestTimedOut {
             // The record is in the log, and may yet be committed.
@@ -341,9 +341,9 @@ impl GroupShard {
         }
         reached("a new group can't be recorded");
         for member_id in group.member_ids().cloned().collect::<Vec<_>>() {
-            group.answer_join(&member_id, turn, |_| join_error(Str::EMPTY, code));
+            group.answer_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
-        turn.cancel(&Timer::Join(id.clone()));
+        context.cancel(&Timer::Join(id.clone()));
         self.remove_group(id);
         if let Some(replaced) = replaced {
             self.insert_group(id.clone(), replaced);
@@ -384,42 +384,42 @@ impl Shard for GroupShard {
         }
     }
 
-    fn timer(&mut self, timer: Timer, turn: &mut Turn<'_>) -> Option<Write> {
+    fn timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
         match timer {
             Timer::Session(id, member_id) if self.consumers.contains_key(&id) => {
-                self.member_timer(&id, &member_id, "its session timed out", turn)
+                self.member_timer(&id, &member_id, "its session timed out", context)
             }
             Timer::Session(id, member_id) if self.shares.contains_key(&id) => {
-                self.share_session_timer(&id, &member_id, turn)
+                self.share_session_timer(&id, &member_id, context)
             }
             Timer::Session(id, member_id) if self.streams.contains_key(&id) => {
-                self.streams_session_timer(&id, &member_id, turn)
+                self.streams_session_timer(&id, &member_id, context)
             }
             Timer::Rebalance(id, member_id) if self.streams.contains_key(&id) => {
-                self.streams_rebalance_timer(&id, &member_id, turn)
+                self.streams_rebalance_timer(&id, &member_id, context)
             }
             Timer::Join(id) if self.streams.contains_key(&id) => {
-                self.streams_delay_timer(&id, turn)
+                self.streams_delay_timer(&id, context)
             }
-            Timer::Rebalance(id, member_id) => self.rebalance_timer(&id, &member_id, turn),
+            Timer::Rebalance(id, member_id) => self.rebalance_timer(&id, &member_id, context),
             Timer::ClassicJoin(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not rejoin in time", turn)
+                self.member_timer(&id, &member_id, "it did not rejoin in time", context)
             }
             Timer::ClassicSync(id, member_id) => {
-                self.member_timer(&id, &member_id, "it did not send SyncGroup in time", turn)
+                self.member_timer(&id, &member_id, "it did not send SyncGroup in time", context)
             }
             Timer::Session(id, member_id) => self.classic(id, |group, config| {
-                group.session_timer(&member_id, config, turn)
+                group.session_timer(&member_id, config, context)
             }),
-            Timer::Join(id) => self.classic(id, |group, config| group.join_timer(config, turn)),
-            Timer::Sync(id) => self.classic(id, |group, config| group.sync_timer(config, turn)),
+            Timer::Join(id) => self.classic(id, |group, config| group.join_timer(config, context)),
+            Timer::Sync(id) => self.classic(id, |group, config| group.sync_timer(config, context)),
             Timer::Expire => {
-                self.schedule_expiry(turn);
+                self.schedule_expiry(context);
                 let groups = &self.groups;
                 self.consumer.retain(|id| groups.contains_key(id));
                 self.share.retain(|id| groups.contains_key(id));
                 self.streaming.retain(|id| groups.contains_key(id));
-                Some(self.expire(turn.now.wall.0))
+                Some(self.expire(context.now.wall.0))
             }
         }
     }
@@ -428,7 +428,7 @@ impl Shard for GroupShard {
         &mut self,
         after: After,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match after {
             After::Created {
@@ -437,24 +437,24 @@ impl Shard for GroupShard {
                 replaced,
             } => {
                 let error = result.err()?;
-                self.created(&group, ticket, replaced, error, turn);
+                self.created(&group, ticket, replaced, error, context);
                 None
             }
             After::Classic(id, after) => {
-                self.classic(id, |group, config| group.after(after, result, config, turn))
+                self.classic(id, |group, config| group.after(after, result, config, context))
             }
             After::Consumer(consumer::After::Resolve(resolve)) => {
                 let group = self.consumer_group(&resolve.group);
-                let write = self.consumer.resolve_regexes(&resolve, group, result, turn);
+                let write = self.consumer.resolve_regexes(&resolve, group, result, context);
                 Some(write?.map_after(After::Consumer))
             }
             After::Share(after) => {
-                self.share.after(after, result, turn);
+                self.share.after(after, result, context);
                 None
             }
             After::Downgraded(group) => {
                 let error = result.err()?;
-                self.undo_downgrade(group, error, turn);
+                self.undo_downgrade(group, error, context);
                 None
             }
         }
@@ -482,38 +482,38 @@ impl Shard for GroupShard {
         self.offsets.end_transaction(producer_id, committed);
     }
 
-    fn loaded(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
-        self.schedule_expiry(turn);
+    fn loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+        self.schedule_expiry(context);
         let config = self.config.clone();
         let members_max = usize::try_from(config.members_max).unwrap_or(0);
         self.consumer.begin();
         for group in self.consumers.values() {
-            self.consumer.load(group, turn);
+            self.consumer.load(group, context);
         }
         for group in self.shares.values() {
-            self.share.load(group, turn);
+            self.share.load(group, context);
         }
         for group in self.streams.values() {
-            self.streaming.load(group, turn);
+            self.streaming.load(group, context);
         }
         for group in self.groups.values_mut() {
             let Group::Classic(group) = group else {
                 continue;
             };
             for member_id in group.member_ids() {
-                group.reschedule_session(member_id, turn);
+                group.reschedule_session(member_id, context);
             }
             if group.members.len() > members_max {
                 // The maximum was lowered: the members that rejoin first stay.
-                let write = group.prepare_rebalance(&config, turn);
+                let write = group.prepare_rebalance(&config, context);
                 debug_assert!(write.is_none(), "no member has joined yet");
             }
         }
         None
     }
 
-    fn unloaded(&mut self, turn: &mut Turn<'_>) {
-        self.share.unload(turn);
+    fn unloaded(&mut self, context: &mut ShardContext<'_>) {
+        self.share.unload(context);
         let error = ErrorCode::NotCoordinator;
         for group in self.groups.values_mut() {
             let Group::Classic(group) = group else {
@@ -521,10 +521,10 @@ impl Shard for GroupShard {
             };
             for member in group.members.values_mut() {
                 if let Some(ticket) = member.awaiting_join.take() {
-                    turn.reply(ticket, join_error(member.id.clone(), error));
+                    context.reply(ticket, join_error(member.id.clone(), error));
                 }
                 if let Some(ticket) = member.awaiting_sync.take() {
-                    turn.reply(ticket, sync_error(error));
+                    context.reply(ticket, sync_error(error));
                 }
             }
         }

@@ -12,7 +12,7 @@ use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{After, GroupShard, Write};
 use crate::share::{ShareGroup, Then, each};
 use crate::topics::DeletedTopic;
-use crate::turn::{StateOperation, Turn};
+use crate::context::{StateOperation, ShardContext};
 
 impl GroupShard {
     /// The latest state of a share group.
@@ -44,12 +44,12 @@ impl GroupShard {
         &mut self,
         group_id: &Str,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.share_group(group_id)?;
         let member = group.members.get(member_id)?;
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: its session timed out");
-        let write = self.share.remove(&group, member, turn);
+        let write = self.share.remove(&group, member, context);
         Some(write.map_after(After::Share))
     }
 

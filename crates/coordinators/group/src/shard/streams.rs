@@ -10,7 +10,7 @@ use crate::kind::{Refusal, refuse};
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
 use crate::streams::{self, Change, StreamsGroup};
-use crate::turn::Turn;
+use crate::context::ShardContext;
 
 /// Streams group writes have no follow-up action.
 pub(crate) fn whole(write: streams::Write) -> Write {
@@ -54,10 +54,10 @@ impl GroupShard {
         &mut self,
         group_id: &Str,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        let write = self.streaming.session_over(&group, member_id, turn);
+        let write = self.streaming.session_over(&group, member_id, context);
         write.map(whole)
     }
 
@@ -65,15 +65,15 @@ impl GroupShard {
         &mut self,
         group_id: &Str,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        let write = self.streaming.rebalance_over(&group, member_id, turn);
+        let write = self.streaming.rebalance_over(&group, member_id, context);
         write.map(whole)
     }
 
-    pub(super) fn streams_delay_timer(&mut self, group_id: &Str, turn: &Turn<'_>) -> Option<Write> {
+    pub(super) fn streams_delay_timer(&mut self, group_id: &Str, context: &ShardContext<'_>) -> Option<Write> {
         let group = self.streams_group(group_id)?;
-        self.streaming.initial_delay_over(&group, turn).map(whole)
+        self.streaming.initial_delay_over(&group, context).map(whole)
     }
 }

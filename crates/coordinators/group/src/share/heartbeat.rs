@@ -16,7 +16,7 @@ use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
 use crate::share::{JOIN_EPOCH, ShareGroups, Write, target};
-use crate::turn::{Timer, Turn, after_ms, may_assign};
+use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// The shorter heartbeat interval of a member whose partitions cannot be assigned yet.
 const SOON_MS: i32 = 500;
@@ -28,7 +28,7 @@ impl ShareGroups {
         group: &Arc<ShareGroup>,
         context: &RequestContext,
         request: &ShareGroupHeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
         self.check_room(group, &request.member_id)?;
         let old = member(group, request)?;
@@ -39,15 +39,15 @@ impl ShareGroups {
             let value = Some(Box::new(new.to_metadata()));
             records.push(group.record(ShareGroupRecord::Member(new.id.clone(), value)));
         }
-        let (epoch, subscriptions) = self.update_epoch(group, &old, &new, turn.now, &mut records);
+        let (epoch, subscriptions) = self.update_epoch(group, &old, &new, context.now, &mut records);
         let settings = self.settings_of(&group.id);
         let wait_ms = settings.assignment_interval_ms;
         let due = group.assignment_epoch < epoch
-            && may_assign(group.assignment_timestamp, wait_ms, turn.now);
+            && may_assign(group.assignment_timestamp, wait_ms, context.now);
         let (target_epoch, target) = if due {
             let with = (&new, &subscriptions);
             let topics = &*self.topics;
-            let own = target::assign(group, with, epoch, topics, turn.now, &mut records);
+            let own = target::assign(group, with, epoch, topics, context.now, &mut records);
             (epoch, own)
         } else {
             let target = group.targets.get(&new.id).cloned();
@@ -57,7 +57,7 @@ impl ShareGroups {
             self.take_target(group, &mut new, target_epoch, target, &mut records);
         }
         let timer = Timer::Session(group.id.clone(), new.id.clone());
-        turn.schedule(timer, after_ms(turn.now, settings.session_timeout_ms));
+        context.schedule(timer, after_ms(context.now, settings.session_timeout_ms));
         let tell = request.member_epoch == JOIN_EPOCH
             || request.subscribed_topic_names.is_some()
             || old.assigned.partitions != new.assigned.partitions;
@@ -82,7 +82,7 @@ impl ShareGroups {
         &mut self,
         group: &Arc<ShareGroup>,
         member: &ShareMember,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Write {
         let mut records = vec![
             group.record(ShareGroupRecord::Current(member.id.clone(), None)),
@@ -102,16 +102,16 @@ impl ShareGroups {
             };
             records.push(group.record(ShareGroupRecord::TargetMetadata(Some(value))));
         }
-        turn.cancel(&Timer::Session(group.id.clone(), member.id.clone()));
+        context.cancel(&Timer::Session(group.id.clone(), member.id.clone()));
         Write::new(records)
     }
 
     /// Starts the members' session timeouts after the partition is loaded.
-    pub(crate) fn load(&self, group: &ShareGroup, turn: &mut Turn<'_>) {
+    pub(crate) fn load(&self, group: &ShareGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for id in group.members.keys() {
             let timer = Timer::Session(group.id.clone(), id.clone());
-            turn.schedule(timer, after_ms(turn.now, timeout_ms));
+            context.schedule(timer, after_ms(context.now, timeout_ms));
         }
     }
 

@@ -21,7 +21,7 @@ use crate::kind::GroupKind;
 use crate::record::{GroupRecord, NamedPartitions, ShareTopics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::{ShareGroups, Write};
-use crate::turn::{StateOperation, StateTask, StateTaskId, Turn};
+use crate::context::{StateOperation, StateTask, StateTaskId, ShardContext};
 
 /// The records are committed, so the request with this number can be sent to the share coordinator.
 #[derive(Debug)]
@@ -169,20 +169,20 @@ impl ShareGroups {
         &mut self,
         After(number): After,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         if let Err(error) = result {
             if let Some(waiting) = self.waiting.remove(&number) {
-                waiting.then.fail(append_error(error), turn);
+                waiting.then.fail(append_error(error), context);
             }
             return;
         }
-        let epoch = turn.epoch;
+        let epoch = context.epoch;
         let Some(waiting) = self.waiting.get_mut(&number) else {
             return;
         };
         waiting.epoch = Some(epoch);
-        turn.task(StateTask {
+        context.task(StateTask {
             shard: self.shard,
             asked: StateTaskId { epoch, number },
             group: waiting.group.clone(),
@@ -201,15 +201,15 @@ impl ShareGroups {
         &mut self,
         told: &StateResults,
         group: Option<&Arc<ShareGroup>>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let waiting = self.waiting.remove(&told.asked.number)?;
         if let Then::Described(ticket, answer) = waiting.then {
-            turn.reply(ticket, described(answer, told));
+            context.reply(ticket, described(answer, told));
             return None;
         }
         let Some(group) = group else {
-            waiting.then.fail(ErrorCode::GroupIdNotFound, turn);
+            waiting.then.fail(ErrorCode::GroupIdNotFound, context);
             return None;
         };
         match waiting.then {
@@ -249,9 +249,9 @@ impl ShareGroups {
     }
 
     /// The shard is being unloaded.
-    pub(crate) fn unload(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn unload(&mut self, context: &mut ShardContext<'_>) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
-            waiting.then.fail(ErrorCode::NotCoordinator, turn);
+            waiting.then.fail(ErrorCode::NotCoordinator, context);
         }
     }
 
@@ -261,7 +261,7 @@ impl ShareGroups {
         group: &Str,
         ticket: Ticket<DescribeShareGroupOffsetsResponseGroup>,
         answer: DescribeShareGroupOffsetsResponseGroup,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) {
         let known = answer
             .topics
@@ -276,27 +276,27 @@ impl ShareGroups {
         });
         let partitions: Vec<_> = partitions.collect();
         if partitions.is_empty() {
-            return turn.reply(ticket, answer);
+            return context.reply(ticket, answer);
         }
         let number = self.wait(group, partitions, Then::Described(ticket, answer));
-        self.after(After(number), Ok(()), turn);
+        self.after(After(number), Ok(()), context);
     }
 }
 
 impl Then {
-    fn fail(self, error: ErrorCode, turn: &mut Turn<'_>) {
+    fn fail(self, error: ErrorCode, context: &mut ShardContext<'_>) {
         match self {
             Then::Initialized => {}
-            Then::Altered(ticket, answer) => turn.reply(ticket, answer.failed(error)),
-            Then::OffsetsDeleted(ticket, answer) => turn.reply(ticket, answer.failed(error)),
+            Then::Altered(ticket, answer) => context.reply(ticket, answer.failed(error)),
+            Then::OffsetsDeleted(ticket, answer) => context.reply(ticket, answer.failed(error)),
             Then::GroupDeleted(ticket, group_id) => {
                 let answer = DeletableGroupResult {
                     group_id,
                     ..Default::default()
                 };
-                turn.reply(ticket, answer.failed(error));
+                context.reply(ticket, answer.failed(error));
             }
-            Then::Described(ticket, answer) => turn.reply(ticket, answer.failed(error)),
+            Then::Described(ticket, answer) => context.reply(ticket, answer.failed(error)),
         }
     }
 }

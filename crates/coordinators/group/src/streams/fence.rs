@@ -15,14 +15,14 @@ use crate::streams::heartbeat::{StreamsHeartbeat, dynamic_member, known_static_m
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::soft::StreamsGroups;
 use crate::streams::{Change, LEAVE_STATIC_EPOCH, Write};
-use crate::turn::{Timer, Turn, after_ms};
+use crate::context::{Timer, ShardContext, after_ms};
 
 impl StreamsGroups {
     pub(crate) fn leave(
         &mut self,
         group: &Arc<StreamsGroup>,
         request: &StreamsGroupHeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, StreamsHeartbeat), Refusal> {
         let id = &request.member_id;
         let member = match &request.instance_id {
@@ -50,7 +50,7 @@ impl StreamsGroups {
             return Ok((Write::new(vec![record]), answer));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves the streams group");
-        Ok((self.remove(group, &member.id, turn), answer))
+        Ok((self.remove(group, &member.id, context), answer))
     }
 
     /// Removes a member and bumps the group epoch, so that its tasks are reassigned.
@@ -58,10 +58,10 @@ impl StreamsGroups {
         &mut self,
         group: &Arc<StreamsGroup>,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Write {
         for timer in [Timer::Session, Timer::Rebalance] {
-            turn.cancel(&timer(group.id.clone(), member_id.clone()));
+            context.cancel(&timer(group.id.clone(), member_id.clone()));
         }
         let soft = self.soft(&group.id);
         soft.offsets.remove(member_id);
@@ -94,11 +94,11 @@ impl StreamsGroups {
         &mut self,
         group: &Arc<StreamsGroup>,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let member = group.members.get(member_id)?.clone();
         tracing::info!(group = %group.id, member = %member.id, "member is fenced: its session timed out");
-        Some(self.remove(group, member_id, turn))
+        Some(self.remove(group, member_id, context))
     }
 
     /// Handles a member that did not revoke its tasks in time.
@@ -106,7 +106,7 @@ impl StreamsGroups {
         &mut self,
         group: &Arc<StreamsGroup>,
         member_id: &Str,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let member = group.members.get(member_id)?.clone();
         if member.state != MemberState::UnrevokedTasks || member.epoch < 0 {
@@ -114,21 +114,21 @@ impl StreamsGroups {
         }
         reached("a member does not give back its tasks in time");
         tracing::info!(group = %group.id, member = %member.id, "member is fenced: it did not release its revoked tasks in time");
-        Some(self.remove(group, member_id, turn))
+        Some(self.remove(group, member_id, context))
     }
 
     /// Restarts all sessions after the group is loaded.
-    pub(crate) fn load(&self, group: &StreamsGroup, turn: &mut Turn<'_>) {
+    pub(crate) fn load(&self, group: &StreamsGroup, context: &mut ShardContext<'_>) {
         let timeout_ms = self.settings_of(&group.id).session_timeout_ms;
         for member in group.members() {
             let ids = || (group.id.clone(), member.id.clone());
             let (group_id, member_id) = ids();
             let session = Timer::Session(group_id, member_id);
-            turn.schedule(session, after_ms(turn.now, timeout_ms));
+            context.schedule(session, after_ms(context.now, timeout_ms));
             if member.state == MemberState::UnrevokedTasks {
                 let (group_id, member_id) = ids();
                 let rebalance = Timer::Rebalance(group_id, member_id);
-                turn.schedule(rebalance, after_ms(turn.now, member.rebalance_timeout_ms));
+                context.schedule(rebalance, after_ms(context.now, member.rebalance_timeout_ms));
             }
         }
     }

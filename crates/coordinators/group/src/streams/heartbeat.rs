@@ -28,7 +28,7 @@ use crate::streams::status::StatusCode;
 use crate::streams::target::Targeting;
 use crate::streams::topology::{Topology, from_request};
 use crate::streams::{Change, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
-use crate::turn::{Timer, Turn, after_ms, may_assign};
+use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// A heartbeat response, with the internal topics to create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -86,7 +86,7 @@ impl StreamsGroups {
         mut change: Change,
         context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(Write, StreamsHeartbeat), Refusal> {
         let joins = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_deref();
@@ -113,16 +113,16 @@ impl StreamsGroups {
         };
         let mut due = beat.note_member();
         let topology = beat.note_topology()?;
-        due |= self.look_at_topics(&beat, &topology, turn)?;
+        due |= self.look_at_topics(&beat, &topology, context)?;
         let configured = self.configured(&beat);
         beat.check_tasks(&configured)?;
         self.note_offsets(&beat, &configured)?;
-        let epoch = self.update_epoch(&mut beat, &topology, &configured, due, turn);
-        let (target_epoch, target) = self.update_target(&mut beat, &configured, epoch, turn);
-        beat.reconcile(target_epoch, &target, turn)?;
+        let epoch = self.update_epoch(&mut beat, &topology, &configured, due, context);
+        let (target_epoch, target) = self.update_target(&mut beat, &configured, epoch, context);
+        beat.reconcile(target_epoch, &target, context)?;
         let timer = Timer::Session(beat.change.group.id.clone(), beat.new.id.clone());
-        turn.schedule(timer, after_ms(turn.now, beat.settings.session_timeout_ms));
-        let answer = self.answer(&mut beat, &topology, &configured, turn);
+        context.schedule(timer, after_ms(context.now, beat.settings.session_timeout_ms));
+        let answer = self.answer(&mut beat, &topology, &configured, context);
         Ok((Write::new(beat.change.records), answer))
     }
 
@@ -143,7 +143,7 @@ impl StreamsGroups {
         &mut self,
         beat: &Beat<'_>,
         topology: &Topology,
-        turn: &Turn<'_>,
+        context: &ShardContext<'_>,
     ) -> Result<bool, Refusal> {
         let group = &beat.change.group;
         let topics = self.topics.clone();
@@ -153,7 +153,7 @@ impl StreamsGroups {
             .and_then(|soft| soft.configured.clone());
         let known = known.filter(|of| of.epoch == topology.epoch() && group.topology.is_some());
         if let Some(known) = &known
-            && !self.seen.is_stale(&group.id, group.epoch(), turn.now)
+            && !self.seen.is_stale(&group.id, group.epoch(), context.now)
         {
             return Ok(known.hash != recorded);
         }
@@ -162,7 +162,7 @@ impl StreamsGroups {
             let configured = configure(topology, hash, &*topics)?;
             self.soft(&group.id).configured = Some(Arc::new(configured));
         }
-        self.seen.mark_fresh(&group.id, group.epoch(), turn.now);
+        self.seen.mark_fresh(&group.id, group.epoch(), context.now);
         Ok(hash != recorded)
     }
 
@@ -193,7 +193,7 @@ impl StreamsGroups {
         topology: &Topology,
         configured: &Configured,
         due: bool,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> i32 {
         let group = beat.change.group.clone();
         let validated = match configured.trouble {
@@ -214,13 +214,13 @@ impl StreamsGroups {
             let epoch = metadata.epoch;
             let record = StreamsRecord::Metadata(Some(metadata));
             beat.change.records.push(group.record(record));
-            self.seen.mark_fresh(&group.id, epoch, turn.now);
+            self.seen.mark_fresh(&group.id, epoch, context.now);
             tracing::debug!(group = %group.id, epoch, "bumped the streams group epoch");
         }
         let delay = beat.settings.initial_rebalance_delay_ms;
         let timer = Timer::Join(group.id.clone());
-        if group.is_empty() && delay > 0 && turn.deadline(&timer).is_none() {
-            turn.schedule(timer, after_ms(turn.now, delay));
+        if group.is_empty() && delay > 0 && context.deadline(&timer).is_none() {
+            context.schedule(timer, after_ms(context.now, delay));
         }
         group.epoch() + i32::from(due)
     }
@@ -231,10 +231,10 @@ impl StreamsGroups {
         beat: &mut Beat<'_>,
         configured: &Configured,
         epoch: i32,
-        turn: &Turn<'_>,
+        context: &ShardContext<'_>,
     ) -> (i32, Arc<TargetTasks>) {
         let group = beat.change.group.clone();
-        if turn.deadline(&Timer::Join(group.id.clone())).is_some() {
+        if context.deadline(&Timer::Join(group.id.clone())).is_some() {
             let why = "Assignment delayed due to the configured initial rebalance delay.";
             beat.status.push(StatusCode::AssignmentDelayed.with(why));
             return (group.assignment_epoch, Arc::default());
@@ -248,7 +248,7 @@ impl StreamsGroups {
             return known();
         }
         let interval = beat.settings.assignment_interval_ms;
-        if !may_assign(group.assignment_timestamp, interval, turn.now) {
+        if !may_assign(group.assignment_timestamp, interval, context.now) {
             let known = known();
             let why = "Assignment delayed due to the configured assignment interval.";
             beat.status.push(StatusCode::AssignmentDelayed.with(why));
@@ -260,7 +260,7 @@ impl StreamsGroups {
             epoch,
             standbys: beat.settings.standbys(),
             offsets: &self.soft(&group.id).offsets,
-            now: turn.now,
+            now: context.now,
         };
         let changed = Some((&beat.new, beat.replaced.as_ref()));
         let target = targeting.assign(changed, &mut beat.change.records);
@@ -271,7 +271,7 @@ impl StreamsGroups {
     pub(crate) fn initial_delay_over(
         &mut self,
         group: &Arc<StreamsGroup>,
-        turn: &Turn<'_>,
+        context: &ShardContext<'_>,
     ) -> Option<Write> {
         let configured = self.known(&group.id)?.configured.clone()?;
         if group.is_empty() || group.epoch() <= group.assignment_epoch {
@@ -284,7 +284,7 @@ impl StreamsGroups {
             epoch: group.epoch(),
             standbys: self.settings_of(&group.id).standbys(),
             offsets: &self.soft(&group.id).offsets,
-            now: turn.now,
+            now: context.now,
         };
         let mut records = Vec::new();
         targeting.assign(None, &mut records);
@@ -297,7 +297,7 @@ impl StreamsGroups {
         beat: &mut Beat<'_>,
         topology: &Topology,
         configured: &Configured,
-        turn: &Turn<'_>,
+        context: &ShardContext<'_>,
     ) -> StreamsHeartbeat {
         let (old, new) = (&beat.old, &beat.new);
         let joins = beat.request.member_epoch == JOIN_EPOCH;
@@ -327,7 +327,7 @@ impl StreamsGroups {
         }
         response.topology_description_required = beat.version > 0
             && new.topology_epoch >= topology.epoch()
-            && self.wants_description(&beat.change.group.id, topology, turn.now);
+            && self.wants_description(&beat.change.group.id, topology, context.now);
         self.add_status(beat, configured);
         response.status = Some(std::mem::take(&mut beat.status));
         StreamsHeartbeat {
@@ -426,7 +426,7 @@ impl Beat<'_> {
         &mut self,
         target_epoch: i32,
         target: &TargetTasks,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Result<(), Refusal> {
         if self.new.is_reconciled_to(target_epoch) {
             return Ok(());
@@ -446,9 +446,9 @@ impl Beat<'_> {
         self.change.records.push(group.record(record));
         let timer = Timer::Rebalance(group.id.clone(), next.id.clone());
         if next.state == MemberState::UnrevokedTasks {
-            turn.schedule(timer, after_ms(turn.now, next.rebalance_timeout_ms));
+            context.schedule(timer, after_ms(context.now, next.rebalance_timeout_ms));
         } else {
-            turn.cancel(&timer);
+            context.cancel(&timer);
         }
         self.new = next;
         Ok(())

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use milena_base::{ErrorCode, Now, Uuid};
-use milena_coordinator::{Front, Question, Ticket};
+use milena_coordinator::{Dispatcher, ShardOperation, Ticket};
 use milena_protocol::{Answer, Request, Str};
 
 use super::record::ShareRecord;
 use super::shard::ShareShard;
-use super::{Turn, Write};
+use super::{ShardContext, Write};
 use crate::SharePartition;
 
 /// A partition's error code, with a message if the code is not enough.
@@ -60,7 +60,7 @@ struct Ask<R: Decides> {
     data: R::PartitionData,
 }
 
-impl<R: Decides> Question<ShareShard> for Ask<R> {
+impl<R: Decides> ShardOperation<ShareShard> for Ask<R> {
     type Answer = R::PartitionResult;
 
     /// A read also waits until everything that it saw is committed.
@@ -68,9 +68,9 @@ impl<R: Decides> Question<ShareShard> for Ask<R> {
         self,
         shard: &mut ShareShard,
         ticket: Ticket<R::PartitionResult>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let decided = R::decide(self.data, &self.of, shard, turn.now.wall.0);
+        let decided = R::decide(self.data, &self.of, shard, context.now.wall.0);
         let (result, record) = match decided {
             Ok(decided) => decided,
             Err(refused) => (R::refusal(self.of.partition, refused), None),
@@ -85,29 +85,29 @@ impl<R: Decides> Question<ShareShard> for Ask<R> {
 }
 
 /// Passes each partition to its shard. If the group id is empty or a topic has no partitions, the response is empty.
-pub(super) fn ask<R: Decides, To>(request: R, front: &mut Front<ShareShard, To>, to: To, now: Now) {
+pub(super) fn ask<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareShard, To>, to: To, now: Now) {
     let (group, topics) = request.parts();
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
-        return front.answer(to, R::response(Vec::new()));
+        return dispatcher.answer(to, R::response(Vec::new()));
     }
     let counts: Vec<_> = topics.iter().map(|(id, all)| (*id, all.len())).collect();
-    let mut questions = Vec::new();
+    let mut operations = Vec::new();
     for (topic_id, partitions) in topics {
         for data in partitions {
             let of = SharePartition::new(&group, topic_id, R::partition(&data));
-            let shard = front.shard_of(&of.to_string());
-            questions.push((shard, Ask::<R> { of, data }));
+            let shard = dispatcher.shard_of(&of.to_string());
+            operations.push((shard, Ask::<R> { of, data }));
         }
     }
-    if questions.is_empty() {
-        return front.answer(to, R::response(Vec::new()));
+    if operations.is_empty() {
+        return dispatcher.answer(to, R::response(Vec::new()));
     }
     let compose = move |result: Vec<R::PartitionResult>| {
         let mut result = result.into_iter();
         let of_topic = |(id, count)| (id, result.by_ref().take(count).collect());
         R::response(counts.into_iter().map(of_topic).collect())
     };
-    front.ask_each(to, questions, compose, now);
+    dispatcher.ask_each(to, operations, compose, now);
 }
 
 /// Rejects a negative partition index or epoch.
@@ -141,12 +141,12 @@ macro_rules! state_api {
         impl milena_coordinator::Request<crate::store::ShareShard> for $request {
             fn ask<To>(
                 self,
-                front: &mut milena_coordinator::Front<crate::store::ShareShard, To>,
+                dispatcher: &mut milena_coordinator::Dispatcher<crate::store::ShareShard, To>,
                 to: To,
                 _: milena_coordinator::RequestContext,
                 now: milena_base::Now,
             ) {
-                crate::store::api::ask(self, front, to, now);
+                crate::store::api::ask(self, dispatcher, to, now);
             }
         }
 

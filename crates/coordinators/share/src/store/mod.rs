@@ -17,7 +17,7 @@ mod shard;
 mod state;
 mod write;
 
-use milena_coordinator::Front;
+use milena_coordinator::Dispatcher;
 
 pub use api::StateRequest;
 pub use compaction::state_bytes_max;
@@ -27,7 +27,7 @@ pub use state::ShareState;
 
 /// The share coordinator of a node, with all partitions of `__share_group_state` that it leads. Its
 /// [`milena_coordinator::Effect::Task`] is a [`Prune`].
-pub type ShareCoordinator<To> = Front<ShareShard, To>;
+pub type ShareCoordinator<To> = Dispatcher<ShareShard, To>;
 
-type Turn<'a> = milena_coordinator::TurnOf<'a, ShareShard>;
+type ShardContext<'a> = milena_coordinator::ShardContextOf<'a, ShareShard>;
 type Write = milena_coordinator::WriteOf<ShareShard>;

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use imbl::OrdMap;
 use milena_base::{ErrorCode, Offset, Plant, Uuid, planted, reached};
-use milena_coordinator::{KeyValue, Options, Question, Shard, Ticket};
+use milena_coordinator::{KeyValue, Options, ShardOperation, Shard, Ticket};
 use tracing::warn;
 
 use super::record::{ShareRecord, Snapshot, Update};
 use super::state::ShareState;
-use super::{Turn, Write};
+use super::{ShardContext, Write};
 use crate::SharePartition;
 
 /// The current cluster metadata.
@@ -182,12 +182,12 @@ impl ShareShard {
         (!records.is_empty()).then(|| Write::new(records).divisible())
     }
 
-    fn schedule(&self, timer: Timer, turn: &mut Turn<'_>) {
+    fn schedule(&self, timer: Timer, context: &mut ShardContext<'_>) {
         let interval = match timer {
             Timer::Prune => self.shared.config.prune_interval,
             Timer::SnapshotCold => self.shared.config.cold_snapshot_interval,
         };
-        turn.schedule(timer, turn.now.mono + interval);
+        context.schedule(timer, context.now.mono + interval);
     }
 }
 
@@ -217,10 +217,10 @@ impl Shard for ShareShard {
         }
     }
 
-    fn timer(&mut self, timer: Timer, turn: &mut Turn<'_>) -> Option<Write> {
-        self.schedule(timer.clone(), turn);
+    fn timer(&mut self, timer: Timer, context: &mut ShardContext<'_>) -> Option<Write> {
+        self.schedule(timer.clone(), context);
         match timer {
-            Timer::SnapshotCold => self.snapshot_cold(turn.now.wall.0),
+            Timer::SnapshotCold => self.snapshot_cold(context.now.wall.0),
             Timer::Prune => {
                 let before = self.needed_from();
                 // The empty write waits until those snapshots are committed.
@@ -233,11 +233,11 @@ impl Shard for ShareShard {
         &mut self,
         before: Offset,
         result: Result<(), ErrorCode>,
-        turn: &mut Turn<'_>,
+        context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if result.is_ok() {
             self.pruned = before;
-            turn.task(Prune {
+            context.task(Prune {
                 shard: self.index,
                 before,
             });
@@ -270,14 +270,14 @@ impl Shard for ShareShard {
     fn end_transaction(&mut self, _producer_id: i64, _committed: bool) {}
 
     /// Topics may have been deleted while this partition had no leader.
-    fn loaded(&mut self, turn: &mut Turn<'_>) -> Option<Write> {
-        self.schedule(Timer::Prune, turn);
-        self.schedule(Timer::SnapshotCold, turn);
+    fn loaded(&mut self, context: &mut ShardContext<'_>) -> Option<Write> {
+        self.schedule(Timer::Prune, context);
+        self.schedule(Timer::SnapshotCold, context);
         let cluster = &self.shared.cluster;
         self.tombstones(|of| !cluster.has_partition(of.topic_id, of.partition))
     }
 
-    fn unloaded(&mut self, _: &mut Turn<'_>) {}
+    fn unloaded(&mut self, _: &mut ShardContext<'_>) {}
 
     fn snapshot(&self) -> States {
         self.states.clone()
@@ -296,14 +296,14 @@ impl Shard for ShareShard {
 #[derive(Clone, Debug)]
 pub struct TopicGone(pub Arc<BTreeSet<Uuid>>);
 
-impl Question<ShareShard> for TopicGone {
+impl ShardOperation<ShareShard> for TopicGone {
     type Answer = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut ShareShard,
         _: Ticket<Self::Answer>,
-        _: &mut Turn<'_>,
+        _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         shard.tombstones(|of| self.0.contains(&of.topic_id))
     }

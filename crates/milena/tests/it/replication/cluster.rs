@@ -37,12 +37,12 @@ pub struct Cluster {
     nodes: Vec<Option<Node>>,
     pub network: Network,
     addresses: Arc<Mutex<Vec<Option<String>>>>,
-    _turn: MutexGuard<'static, ()>,
+    _slot: MutexGuard<'static, ()>,
 }
 
 /// At most six nodes run at a time. They are mostly idle, so a small machine can handle them.
-static TURNS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];
-static NEXT_TURN: AtomicUsize = AtomicUsize::new(0);
+static SLOTS: [Mutex<()>; 2] = [Mutex::new(()), Mutex::new(())];
+static NEXT_SLOT: AtomicUsize = AtomicUsize::new(0);
 
 impl Cluster {
     pub fn start() -> Cluster {
@@ -63,8 +63,8 @@ impl Cluster {
 
     /// Starts a cluster in which `more` customizes each node.
     pub fn start_each(network: Network, more: impl Fn(Home) -> Home) -> Cluster {
-        let turn = NEXT_TURN.fetch_add(1, Ordering::Relaxed) % TURNS.len();
-        let turn = TURNS[turn].lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = NEXT_SLOT.fetch_add(1, Ordering::Relaxed) % SLOTS.len();
+        let slot = SLOTS[slot].lock().unwrap_or_else(PoisonError::into_inner);
         let ports = milena_testkit::free_ports::<3>();
         let voters = match &network {
             Network::Loopback => static_voters(&ports),
@@ -95,7 +95,7 @@ impl Cluster {
             nodes: nodes.into_iter().map(Some).collect(),
             network,
             addresses,
-            _turn: turn,
+            _slot: slot,
         }
     }
 

@@ -51,7 +51,7 @@ fn acl(prng: &mut Prng) -> AccessControlEntryRecord {
 }
 
 /// One request to the model.
-struct Question<'a> {
+struct ModelRequest<'a> {
     principal: &'a str,
     host: &'a str,
     operation: Operation,
@@ -59,7 +59,7 @@ struct Question<'a> {
     name: &'a str,
 }
 
-impl Question<'_> {
+impl ModelRequest<'_> {
     fn covers(acl: &AccessControlEntryRecord, name: &str) -> bool {
         match acl.pattern_type {
             LITERAL => acl.resource_name == *name || acl.resource_name == *"*",
@@ -180,7 +180,7 @@ fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
             let address: IpAddr = host.parse().expect("an address");
             for operation in OPERATIONS {
                 let ask = |resource| authorizer.allows(&who, address, operation, resource);
-                let question = |kind, name| Question {
+                let model = |kind, name| ModelRequest {
                     principal,
                     host,
                     operation,
@@ -189,13 +189,13 @@ fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
                 };
                 for name in names {
                     let asked = format!("{principal} {host} {operation:?} {name}: {acls:#?}");
-                    let topic = question(2, name).answer(acls, default);
+                    let topic = model(2, name).answer(acls, default);
                     assert_eq!(ask(Resource::Topic(name)), topic, "topic: {asked}");
-                    let group = question(3, name).answer(acls, default);
+                    let group = model(3, name).answer(acls, default);
                     assert_eq!(ask(Resource::Group(name)), group, "group: {asked}");
                 }
                 if operation == Operation::Write {
-                    let some = question(2, "hardcode").answer_for_some(acls, default);
+                    let some = model(2, "hardcode").answer_for_some(acls, default);
                     assert_eq!(
                         ask(Resource::SomeTopic),
                         some,

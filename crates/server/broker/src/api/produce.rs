@@ -24,7 +24,7 @@ use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Post;
-use crate::events::verification::{AwaitsVerification, Question, Support, Verdicts};
+use crate::events::verification::{AwaitsVerification, VerificationRequest, Support, Verdicts};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
 use crate::view::topics;
@@ -266,7 +266,7 @@ impl<'a> Produce<'a> {
             .iter()
             .map(|held| held.hosted.partition.name.clone());
         let transactional_id = self.transactional_id.unwrap_or_default().detached();
-        let question = Question {
+        let verification = VerificationRequest {
             transactional_id: transactional_id.clone(),
             producer_id: first.producer_id(),
             producer_epoch: first.producer_epoch(),
@@ -286,7 +286,7 @@ impl<'a> Produce<'a> {
             }),
         };
         self.broker.waiting.hold(self.caller.to.connection);
-        out.post(TxnEvent::Ask(Box::new(question)));
+        out.post(TxnEvent::Ask(Box::new(verification)));
         Reply::Held
     }
 

@@ -58,8 +58,8 @@ pub(super) fn handle(
         forget: &forgotten(&request),
         connection: caller.to.connection,
     };
-    let turns = match broker.shares.sessions.fetch(&member, &change) {
-        Ok(turns) => turns,
+    let partitions = match broker.shares.sessions.fetch(&member, &change) {
+        Ok(partitions) => partitions,
         Err(code @ ErrorCode::ShareSessionLimitReached) => {
             let until = caller.now.mono + wait(&request);
             let reply = refuse(caller, code, None);
@@ -68,7 +68,7 @@ pub(super) fn handle(
         }
         Err(code) => return refuse(caller, code, None),
     };
-    let fetch = Fetch::of(broker, caller, &request, member, turns);
+    let fetch = Fetch::of(broker, caller, &request, member, partitions);
     if !acknowledges {
         fetch.begin(Vec::new(), caller.now, out);
         return Reply::Parked;
@@ -138,7 +138,7 @@ struct Fetch {
     to: ReplyTo,
     listener: usize,
     member: Member,
-    turns: Vec<TopicIdPartition>,
+    partitions: Vec<TopicIdPartition>,
     refused: PartitionErrors,
     wanted: ShareFetchParameters,
     /// The member's quota, if it has one.
@@ -153,9 +153,9 @@ impl Fetch {
         caller: &Caller,
         request: &ShareFetchRequest,
         member: Member,
-        turns: Vec<TopicIdPartition>,
+        partitions: Vec<TopicIdPartition>,
     ) -> Fetch {
-        let (turns, refused) = right_on_topics(caller, broker, turns);
+        let (partitions, refused) = right_on_topics(caller, broker, partitions);
         let share = broker.view.quotas.share(Kind::Fetched, caller);
         let all_windows = share
             .as_ref()
@@ -179,7 +179,7 @@ impl Fetch {
             to: caller.to,
             listener: caller.listener,
             member,
-            turns,
+            partitions,
             refused,
             wanted,
             share,
@@ -193,7 +193,7 @@ impl Fetch {
             to,
             listener,
             member,
-            turns,
+            partitions,
             refused,
             wanted,
             share,
@@ -207,7 +207,7 @@ impl Fetch {
         // The client may have disconnected while its acknowledgements were being stored.
         let is_idle = wanted.records_max <= 0
             || wanted.max_bytes == 0
-            || turns.is_empty()
+            || partitions.is_empty()
             || !shares.sessions.is_there(&member, connection);
         let quotas = &broker.view.quotas;
         // A throttled member acquires nothing, because acquired records would not be delivered.
@@ -237,7 +237,7 @@ impl Fetch {
             home.take_back_if_gone(&member, connection, &found, now, out);
             answer.send(found, now, out);
         });
-        shares.fetch(&group, &turns, wanted, answer, now, out);
+        shares.fetch(&group, &partitions, wanted, answer, now, out);
     }
 }
 

@@ -13,7 +13,7 @@ use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource}
 use super::{refuse_some, topic_right};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
-use crate::events::verification::{AwaitsVerification, Question, Support, Verdicts};
+use crate::events::verification::{AwaitsVerification, VerificationRequest, Support, Verdicts};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
@@ -61,7 +61,7 @@ pub(super) fn handle(
     );
     let asked = asked(caller, request, amends);
     match verification {
-        Ok(Verification::Ask(guard)) => out.post(TxnEvent::Ask(Box::new(Question {
+        Ok(Verification::Ask(guard)) => out.post(TxnEvent::Ask(Box::new(VerificationRequest {
             transactional_id,
             producer_id,
             producer_epoch,

@@ -6,12 +6,12 @@ use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
 use crate::events::caller::{Amends, ClientRequest};
-use crate::events::coordinators::{AnswerTo, FrontOf, Kind, ToCoordinator};
+use crate::events::coordinators::{AnswerTo, DispatcherOf, Kind, ToCoordinator};
 
 impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
-    fn ask(self: Box<Self>, front: &mut FrontOf<K>, now: Now) {
+    fn ask(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let to = self.caller.to;
-        ask::<K, R>(*self, |amends| AnswerTo::Client(to, amends), front, now);
+        ask::<K, R>(*self, |amends| AnswerTo::Client(to, amends), dispatcher, now);
     }
 
     fn is_quick(&self) -> bool {
@@ -27,7 +27,7 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
 pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
     asked: ClientRequest<R>,
     to: impl FnOnce(Amends) -> AnswerTo<K::Asker>,
-    front: &mut FrontOf<K>,
+    dispatcher: &mut DispatcherOf<K>,
     now: Now,
 ) {
     let mut caller = asked.caller;
@@ -40,5 +40,5 @@ pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
             None => None,
         },
     };
-    asked.request.ask(front, to(asked.amends), context, now);
+    asked.request.ask(dispatcher, to(asked.amends), context, now);
 }

@@ -22,7 +22,7 @@ use crate::coordinators::asked;
 use crate::coordinators::group_routes::OffsetsPartitions;
 use crate::coordinators::group_states::GroupStates;
 use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
-use crate::events::coordinators::{self, AnswerTo, FrontOf, GroupsAsker, GroupsEvent, GroupsKind};
+use crate::events::coordinators::{self, AnswerTo, DispatcherOf, GroupsAsker, GroupsEvent, GroupsKind};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
 use crate::events::survey::{SeenGroups, SurveyEvent};
@@ -227,7 +227,7 @@ impl Groups {
                     streams: Remembered::default(),
                 }),
             };
-            let front = GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
+            let dispatcher = GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
             let duties = GroupDuties {
                 owner,
                 partitions: partitions.clone(),
@@ -235,8 +235,8 @@ impl Groups {
                 waiting: broker.waiting.clone(),
                 states: GroupStates::new(broker.clone(), owner, initialize_for),
             };
-            let front = front.owned_by(owner);
-            Groups::with(duties, broker.clone(), front, load_bytes, codec)
+            let dispatcher = dispatcher.owned_by(owner);
+            Groups::with(duties, broker.clone(), dispatcher, load_bytes, codec)
         };
         let routes = partitions.clone();
         Sharded::new(settings.threads.groups, shard, move |event, count, to| {
@@ -253,21 +253,21 @@ impl Duties for GroupDuties {
     fn told(
         &mut self,
         event: GroupsEvent,
-        front: &mut FrontOf<GroupsKind>,
+        dispatcher: &mut DispatcherOf<GroupsKind>,
         now: Now,
         out: &mut Outbox,
     ) {
         match event {
             GroupsEvent::TxnOffsetCommit { asked, txn_check } => {
                 let (to, request) = (asked.caller.to, &asked.request);
-                let producer = (front.shard_of(&request.group_id), request.producer_id);
+                let producer = (dispatcher.shard_of(&request.group_id), request.producer_id);
                 if owner_of(producer.0, self.owner.count) != self.owner.index {
                     // It was routed before the number of partitions was known. A handoff would lose its verification.
                     return out.post(GroupsEvent::TxnOffsetCommit { asked, txn_check });
                 }
                 self.txn_check.insert(producer, (to, txn_check));
                 let to = |amends| AnswerTo::Other(GroupsAsker::Producer(to, amends, producer));
-                asked::ask::<GroupsKind, _>(*asked, to, front, now);
+                asked::ask::<GroupsKind, _>(*asked, to, dispatcher, now);
             }
             GroupsEvent::EndTransaction {
                 shard,
@@ -275,11 +275,11 @@ impl Duties for GroupDuties {
                 asker,
             } => {
                 let to = AnswerTo::Other(GroupsAsker::Marker(asker));
-                front.end_transaction(to, shard, marker, now);
+                dispatcher.end_transaction(to, shard, marker, now);
             }
             GroupsEvent::TopicDeleted { id, name } => {
                 let deleted = TopicsDeleted([DeletedTopic { id, name }].into());
-                front.tell_all(&deleted, now);
+                dispatcher.tell_all(&deleted, now);
             }
             GroupsEvent::ShareStateResult {
                 gather,
@@ -287,18 +287,18 @@ impl Duties for GroupDuties {
                 said,
             } => {
                 if let Some((shard, told)) = self.states.said(gather, partition, said, now, out) {
-                    front.tell(shard, told, now);
+                    dispatcher.tell(shard, told, now);
                 }
             }
             GroupsEvent::EndOffsetResult(answer) => {
                 if let Some((shard, told)) = self.states.end_said(answer) {
-                    front.tell(shard, told, now);
+                    dispatcher.tell(shard, told, now);
                 }
             }
             GroupsEvent::Survey {
                 shares, mut seen, ..
             } => {
-                add_groups(front, &mut seen, now);
+                add_groups(dispatcher, &mut seen, now);
                 let mailbox = self.owner.index + 1;
                 if mailbox < self.owner.count {
                     out.post(GroupsEvent::Survey {
@@ -307,13 +307,13 @@ impl Duties for GroupDuties {
                         seen,
                     });
                 } else {
-                    report(front, seen, shares, now, out);
+                    report(dispatcher, seen, shares, now, out);
                 }
             }
-            GroupsEvent::Handoff(handoff) => front.take_handoff(handoff, now),
+            GroupsEvent::Handoff(handoff) => dispatcher.take_handoff(handoff, now),
             GroupsEvent::TopicsChanged { names, created } => {
                 let names = names.into();
-                front.tell_all(&TopicsChanged { names, created }, now);
+                dispatcher.tell_all(&TopicsChanged { names, created }, now);
                 // This follows the elections, so that a waiting client finds an active coordinator.
                 self.waiting.happened(Cause::InternalTopic, out);
             }
@@ -347,7 +347,7 @@ impl Duties for GroupDuties {
     fn carry_out(
         &mut self,
         effect: EffectOf<GroupsKind>,
-        _: &mut FrontOf<GroupsKind>,
+        _: &mut DispatcherOf<GroupsKind>,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -366,16 +366,16 @@ impl Duties for GroupDuties {
         said.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
     }
 
-    fn stepping(&mut self, front: &mut FrontOf<GroupsKind>) {
-        front.set_partitions(self.partitions.get());
+    fn stepping(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>) {
+        dispatcher.set_partitions(self.partitions.get());
     }
 
     fn counted(&mut self, partitions: i32) {
         self.partitions.set(partitions);
     }
 
-    fn hand_off(&mut self, front: &mut FrontOf<GroupsKind>, out: &mut Outbox) {
-        while let Some(handoff) = front.poll_handoff() {
+    fn hand_off(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>, out: &mut Outbox) {
+        while let Some(handoff) = dispatcher.poll_handoff() {
             out.post(GroupsEvent::Handoff(handoff));
         }
     }
@@ -389,8 +389,8 @@ impl Duties for GroupDuties {
 }
 
 /// Adds the committed state of this mailbox's groups to a survey.
-fn add_groups(front: &FrontOf<GroupsKind>, seen: &mut SeenGroups, now: Now) {
-    let runtime = front.runtime();
+fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, seen: &mut SeenGroups, now: Now) {
+    let runtime = dispatcher.runtime();
     for shard in runtime.active() {
         if let Some((shard, committed)) = runtime.peek(shard) {
             seen.groups.extend(shard.seen(&committed, now.mono));
@@ -401,7 +401,7 @@ fn add_groups(front: &FrontOf<GroupsKind>, seen: &mut SeenGroups, now: Now) {
 
 /// Reports the groups of all mailboxes. If `shares` is true, share group progress follows.
 fn report(
-    front: &mut FrontOf<GroupsKind>,
+    dispatcher: &mut DispatcherOf<GroupsKind>,
     mut seen: Box<SeenGroups>,
     shares: bool,
     now: Now,
@@ -418,7 +418,7 @@ fn report(
     if !groups.is_empty() {
         let context = RequestContext::own(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
-        request.ask(front, AnswerTo::Other(GroupsAsker::Survey), context, now);
+        request.ask(dispatcher, AnswerTo::Other(GroupsAsker::Survey), context, now);
     }
 }
 

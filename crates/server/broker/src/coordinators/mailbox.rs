@@ -9,7 +9,7 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
-    self, AnswerTo, CoordinatorEvent, FrontOf, Kind, Large, LogEvent,
+    self, AnswerTo, CoordinatorEvent, DispatcherOf, Kind, Large, LogEvent,
 };
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::reply::Outbox;
@@ -29,7 +29,7 @@ pub trait Duties: Sized {
     fn told(
         &mut self,
         event: <Self::Kind as Kind>::Event,
-        front: &mut FrontOf<Self::Kind>,
+        dispatcher: &mut DispatcherOf<Self::Kind>,
         now: Now,
         out: &mut Outbox,
     );
@@ -47,7 +47,7 @@ pub trait Duties: Sized {
     fn carry_out(
         &mut self,
         effect: EffectOf<Self::Kind>,
-        front: &mut FrontOf<Self::Kind>,
+        dispatcher: &mut DispatcherOf<Self::Kind>,
         now: Now,
         out: &mut Outbox,
     );
@@ -58,21 +58,21 @@ pub trait Duties: Sized {
     }
 
     /// Called when this broker gains or loses the leadership of a partition.
-    fn led(&mut self, _shard: i32, _front: &FrontOf<Self::Kind>, _out: &mut Outbox) {}
+    fn led(&mut self, _shard: i32, _dispatcher: &DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
 
     /// Called after each event.
-    fn stepped(&mut self, _front: &mut FrontOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
+    fn stepped(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
     /// Called before each event.
-    fn stepping(&mut self, _front: &mut FrontOf<Self::Kind>) {}
+    fn stepping(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>) {}
 
     /// Posts the messages for the other mailboxes of a sharded coordinator.
-    fn hand_off(&mut self, _front: &mut FrontOf<Self::Kind>, _out: &mut Outbox) {}
+    fn hand_off(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
 
     /// Called with the number of partitions of the internal topic, before one of them is loaded.
     fn counted(&mut self, _partitions: i32) {}
 
-    fn tick(&mut self, _front: &mut FrontOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
+    fn tick(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
 
     fn deadline(&self) -> Instant {
         Instant::NEVER
@@ -85,7 +85,7 @@ pub trait Duties: Sized {
 /// The mailbox of a coordinator.
 pub struct Coordinator<D: Duties> {
     broker: Broker,
-    front: FrontOf<D::Kind>,
+    dispatcher: DispatcherOf<D::Kind>,
     log: CoordinatorLog,
     duties: D,
     stopped: bool,
@@ -96,14 +96,14 @@ impl<D: Duties> Coordinator<D> {
     pub(crate) fn with(
         duties: D,
         broker: Broker,
-        front: FrontOf<D::Kind>,
+        dispatcher: DispatcherOf<D::Kind>,
         load_bytes: u32,
         codec: Codec,
     ) -> Coordinator<D> {
         Coordinator {
             log: CoordinatorLog::new(broker.clone(), D::TOPIC, load_bytes, codec),
             broker,
-            front,
+            dispatcher,
             duties,
             stopped: false,
         }
@@ -120,14 +120,14 @@ impl<D: Duties> Coordinator<D> {
     }
 
     /// The coordinator, for the simulator and tests.
-    pub fn coordinator(&self) -> &FrontOf<D::Kind> {
-        &self.front
+    pub fn coordinator(&self) -> &DispatcherOf<D::Kind> {
+        &self.dispatcher
     }
 
     /// Executes the coordinator's effects, including any that they trigger.
     fn carry_out(&mut self, now: Now, out: &mut Outbox) {
-        let (front, duties) = (&mut self.front, &mut self.duties);
-        while let Some(effect) = front.poll() {
+        let (dispatcher, duties) = (&mut self.dispatcher, &mut self.duties);
+        while let Some(effect) = dispatcher.poll() {
             match effect {
                 Effect::Append {
                     shard,
@@ -138,11 +138,11 @@ impl<D: Duties> Coordinator<D> {
                     let left = self.log.append(shard, epoch, batch, txn_check, now, out);
                     if let Err(error) = left {
                         let result = Err(error);
-                        front.step(Event::Appended { shard, result }, now);
+                        dispatcher.step(Event::Appended { shard, result }, now);
                     }
                 }
                 Effect::Load { shard, epoch } => {
-                    let take = |event| front.step(event, now);
+                    let take = |event| dispatcher.step(event, now);
                     self.log.load(D::CONTENT, shard, epoch, take);
                 }
                 Effect::Answer { to, answer } => match to {
@@ -156,27 +156,27 @@ impl<D: Duties> Coordinator<D> {
                     }
                     AnswerTo::Other(asker) => duties.answer(asker, answer.make(), now, out),
                 },
-                other => duties.carry_out(other, front, now, out),
+                other => duties.carry_out(other, dispatcher, now, out),
             }
         }
-        duties.hand_off(front, out);
+        duties.hand_off(dispatcher, out);
     }
 
     fn log_event(&mut self, event: LogEvent, now: Now, out: &mut Outbox) {
         match event {
             LogEvent::Elected { shard, epoch } => {
                 if let Some(topic) = self.broker.view.image().topics.named(D::TOPIC) {
-                    self.front.set_partitions(topic.partitions.len() as i32);
+                    self.dispatcher.set_partitions(topic.partitions.len() as i32);
                     self.duties.counted(topic.partitions.len() as i32);
                 }
-                self.front.step(Event::Elected { shard, epoch }, now);
+                self.dispatcher.step(Event::Elected { shard, epoch }, now);
                 // A shard that stays loaded has ignored the high watermark since the partition's epoch changed.
                 self.update_high_watermark(shard, now);
-                self.duties.led(shard, &self.front, out);
+                self.duties.led(shard, &self.dispatcher, out);
             }
             LogEvent::Resigned { shard, epoch } => {
-                self.front.step(Event::Resigned { shard, epoch }, now);
-                self.duties.led(shard, &self.front, out);
+                self.dispatcher.step(Event::Resigned { shard, epoch }, now);
+                self.duties.led(shard, &self.dispatcher, out);
             }
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Appended {
@@ -187,16 +187,16 @@ impl<D: Duties> Coordinator<D> {
                 if self.log.is_awaited(shard, number) {
                     // If the records are already committed, the coordinator need not keep the previous state.
                     self.update_high_watermark(shard, now);
-                    self.front.step(Event::Appended { shard, result }, now);
+                    self.dispatcher.step(Event::Appended { shard, result }, now);
                 }
             }
         }
     }
 
     fn update_high_watermark(&mut self, shard: i32, now: Now) {
-        let epoch = self.front.epoch(shard);
+        let epoch = self.dispatcher.epoch(shard);
         if let Some(offset) = epoch.and_then(|epoch| self.log.high_watermark(shard, epoch)) {
-            self.front.step(Event::HighWatermark { shard, offset }, now);
+            self.dispatcher.step(Event::HighWatermark { shard, offset }, now);
         }
     }
 }
@@ -205,27 +205,27 @@ impl<D: Duties> Mailbox for Coordinator<D> {
     type Event = CoordinatorEvent<D::Kind>;
 
     fn step(&mut self, event: Self::Event, now: Now, out: &mut Outbox) {
-        self.duties.stepping(&mut self.front);
+        self.duties.stepping(&mut self.dispatcher);
         match event {
-            CoordinatorEvent::Request(request) => request.ask(&mut self.front, now),
+            CoordinatorEvent::Request(request) => request.ask(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.log_event(event, now, out),
-            CoordinatorEvent::Own(event) => self.duties.told(event, &mut self.front, now, out),
+            CoordinatorEvent::Own(event) => self.duties.told(event, &mut self.dispatcher, now, out),
             CoordinatorEvent::Stop => self.stopped = true,
         }
         self.carry_out(now, out);
-        self.duties.stepped(&mut self.front, now, out);
+        self.duties.stepped(&mut self.dispatcher, now, out);
         self.carry_out(now, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.duties.tick(&mut self.front, now, out);
-        self.front.step(Event::Tick, now);
+        self.duties.tick(&mut self.dispatcher, now, out);
+        self.dispatcher.step(Event::Tick, now);
         self.carry_out(now, out);
     }
 
     fn deadline(&self) -> Instant {
-        let front = self.front.next_deadline().unwrap_or(Instant::NEVER);
-        front.min(self.duties.deadline())
+        let dispatcher_deadline = self.dispatcher.next_deadline().unwrap_or(Instant::NEVER);
+        dispatcher_deadline.min(self.duties.deadline())
     }
 
     /// Loading is slow, and a rebalance can be.

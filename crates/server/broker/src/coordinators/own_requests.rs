@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_coordinator::{Request, RequestContext, Response, partition_for};
 
-use crate::events::coordinators::{AnswerTo, FrontOf, OwnRequest, ResponseTo};
+use crate::events::coordinators::{AnswerTo, DispatcherOf, OwnRequest, ResponseTo};
 use crate::events::peers::{PeerAddress, PeerAnswer, PeerCall};
 use crate::events::reply::Outbox;
 use crate::view::View;
@@ -51,7 +51,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         &mut self,
         own: Box<Q>,
         until: Instant,
-        front: &mut FrontOf<Q::Kind>,
+        dispatcher: &mut DispatcherOf<Q::Kind>,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -64,7 +64,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
             return out.call(call);
         }
         let context = RequestContext::own(Q::VERSION);
-        request.ask(front, AnswerTo::Other((own, until)), context, now);
+        request.ask(dispatcher, AnswerTo::Other((own, until)), context, now);
     }
 
     /// The coordinator of an id, if it is another broker.
@@ -125,13 +125,13 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         }
     }
 
-    pub(crate) fn ask_again(&mut self, front: &mut FrontOf<Q::Kind>, now: Now, out: &mut Outbox) {
+    pub(crate) fn ask_again(&mut self, dispatcher: &mut DispatcherOf<Q::Kind>, now: Now, out: &mut Outbox) {
         let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.again)
             .into_iter()
             .partition(|(at, _)| *at <= now.mono);
         self.again = later;
         for (_, (own, until)) in due {
-            self.ask(own, until, front, now, out);
+            self.ask(own, until, dispatcher, now, out);
         }
     }
 

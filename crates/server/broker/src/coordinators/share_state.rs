@@ -13,7 +13,7 @@ use tracing::debug;
 
 use crate::broker::Broker;
 use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
-use crate::events::coordinators::FrontOf;
+use crate::events::coordinators::DispatcherOf;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
     ShareStateEvent, ShareStateKind, StateAnswer, StateCall, ThenOfPeer,
@@ -31,7 +31,7 @@ const CALLS_MAX: usize = 100_000;
 /// The share coordinator's mailbox.
 pub type ShareStates = Coordinator<ShareStateDuties>;
 
-type Front = FrontOf<ShareStateKind>;
+type ShareDispatcher = DispatcherOf<ShareStateKind>;
 
 /// The coordinator's view of the metadata.
 struct ImageCluster(Arc<View>);
@@ -96,7 +96,7 @@ impl ShareStates {
 }
 
 impl ShareStateDuties {
-    fn ask(&mut self, asked: PendingCall, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn ask(&mut self, asked: PendingCall, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         let (call, until) = asked;
         if !self.stores {
             return call.go_on_unstored(out);
@@ -114,7 +114,7 @@ impl ShareStateDuties {
         self.last += 1;
         let number = self.last;
         if leader == self.broker.view.node() {
-            call.ask(front, number, now);
+            call.ask(dispatcher, number, now);
         } else {
             out.call(call.call(leader, now.mono + TIMEOUT, number));
         }
@@ -143,10 +143,10 @@ impl ShareStateDuties {
         }
     }
 
-    fn ask_again(&mut self, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn ask_again(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         let due = self.again.extract_if(.., |(at, _)| *at <= now.mono);
         for (_, asked) in due.collect::<Vec<_>>() {
-            self.ask(asked, front, now, out);
+            self.ask(asked, dispatcher, now, out);
         }
     }
 
@@ -176,9 +176,9 @@ impl Duties for ShareStateDuties {
     const TOPIC: &'static str = topics::SHARE_GROUP_STATE;
     const CONTENT: &'static str = "share partitions";
 
-    fn told(&mut self, event: ShareStateEvent, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn told(&mut self, event: ShareStateEvent, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         match event {
-            ShareStateEvent::Ask(call, until) => self.ask((call, until), front, now, out),
+            ShareStateEvent::Ask(call, until) => self.ask((call, until), dispatcher, now, out),
             ShareStateEvent::Call(call) => {
                 self.last += 1;
                 out.call((call.call)(self.last));
@@ -192,7 +192,7 @@ impl Duties for ShareStateDuties {
             }
             ShareStateEvent::TopicsDeleted(ids) => {
                 let gone = TopicGone(Arc::new(ids.into_iter().collect()));
-                front.tell_all(&gone, now);
+                dispatcher.tell_all(&gone, now);
             }
         }
     }
@@ -204,7 +204,7 @@ impl Duties for ShareStateDuties {
     fn carry_out(
         &mut self,
         effect: EffectOf<ShareStateKind>,
-        _: &mut Front,
+        _: &mut ShareDispatcher,
         _: Now,
         out: &mut Outbox,
     ) {
@@ -213,8 +213,8 @@ impl Duties for ShareStateDuties {
         }
     }
 
-    fn tick(&mut self, front: &mut Front, now: Now, out: &mut Outbox) {
-        self.ask_again(front, now, out);
+    fn tick(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+        self.ask_again(dispatcher, now, out);
     }
 
     fn deadline(&self) -> Instant {

@@ -16,11 +16,11 @@ use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTask, WriteMarker};
 use crate::coordinators::own_requests::OwnRequests;
-use crate::events::coordinators::{FrontOf, ToCoordinator, TxnEvent, TxnKind};
+use crate::events::coordinators::{DispatcherOf, ToCoordinator, TxnEvent, TxnKind};
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::events::survey::SurveyEvent;
-use crate::events::verification::Question;
+use crate::events::verification::VerificationRequest;
 use crate::view::{View, topics};
 
 /// The maximum number of producers waiting for a producer id.
@@ -29,7 +29,7 @@ const WAITING_MAX: usize = 10_000;
 /// The transactions' mailbox.
 pub type Transactions = Coordinator<TxnDuties>;
 
-type Front = FrontOf<TxnKind>;
+type TxnDispatcher = DispatcherOf<TxnKind>;
 
 /// Settings of the mailbox.
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +83,7 @@ pub struct TxnDuties {
     /// InitProducerId requests that are waiting for a producer id.
     starting: VecDeque<Box<dyn ToCoordinator<TxnKind>>>,
     /// Transaction verification requests.
-    questions: OwnRequests<Question>,
+    verifications: OwnRequests<VerificationRequest>,
     /// Markers that other brokers write.
     calls: MarkerCalls,
 }
@@ -107,7 +107,7 @@ impl Transactions {
             tasks: BTreeMap::new(),
             next_task: 1,
             starting: VecDeque::new(),
-            questions: OwnRequests::new(
+            verifications: OwnRequests::new(
                 broker.view.clone(),
                 topics::TRANSACTION_STATE,
                 options.ask_again_after,
@@ -127,7 +127,7 @@ impl TxnDuties {
         ids.are_at_hand(out)
     }
 
-    fn begin(&mut self, markers: Markers, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn begin(&mut self, markers: Markers, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         // A reload can request the same markers again. The newer task replaces the older one.
         let same = |task: &Task| {
             task.markers.shard == markers.shard
@@ -144,7 +144,7 @@ impl TxnDuties {
         };
         self.tasks.insert(number, task);
         self.send(number, now, out);
-        self.finish_if_done(number, front, now);
+        self.finish_if_done(number, dispatcher, now);
     }
 
     /// Sends a task's markers to the remaining partitions that have no request in flight.
@@ -196,7 +196,7 @@ impl TxnDuties {
         number: u64,
         partition: &TopicPartition,
         error: ErrorCode,
-        front: &mut Front,
+        dispatcher: &mut TxnDispatcher,
         now: Now,
     ) {
         let Some(task) = self.tasks.get_mut(&number) else {
@@ -216,27 +216,27 @@ impl TxnDuties {
                 task.again = task.again.min(at);
             }
         }
-        self.finish_if_done(number, front, now);
+        self.finish_if_done(number, dispatcher, now);
     }
 
-    fn finish_if_done(&mut self, number: u64, front: &mut Front, now: Now) {
+    fn finish_if_done(&mut self, number: u64, dispatcher: &mut TxnDispatcher, now: Now) {
         let done = |task: &Task| task.left.is_empty();
         if !self.tasks.get(&number).is_some_and(done) {
             return;
         }
         if let Some(Task { markers, .. }) = self.tasks.remove(&number) {
-            front.tell(markers.shard, MarkersWritten::from(&markers), now);
+            dispatcher.tell(markers.shard, MarkersWritten::from(&markers), now);
             // A producer that waits for the end of this transaction may begin the next.
-            self.questions.hurry(&markers.transactional_id, now);
+            self.verifications.hurry(&markers.transactional_id, now);
         }
     }
 
-    fn send_again(&mut self, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn send_again(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         let due = |(_, task): &(&u64, &Task)| task.again <= now.mono;
         let due: Vec<u64> = self.tasks.iter().filter(due).map(|(n, _)| *n).collect();
         for number in due {
             self.send(number, now, out);
-            self.finish_if_done(number, front, now);
+            self.finish_if_done(number, dispatcher, now);
         }
     }
 }
@@ -246,40 +246,40 @@ impl Duties for TxnDuties {
     const TOPIC: &'static str = topics::TRANSACTION_STATE;
     const CONTENT: &'static str = "transactions";
 
-    fn told(&mut self, event: TxnEvent, front: &mut Front, now: Now, out: &mut Outbox) {
+    fn told(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         match event {
             TxnEvent::Start(request) => {
                 let has_room = self.starting.len() < WAITING_MAX;
                 if has_room && !self.are_ids_at_hand(out) {
                     self.starting.push_back(request)
                 } else {
-                    request.ask(front, now)
+                    request.ask(dispatcher, now)
                 }
             }
-            TxnEvent::Ask(question) => {
+            TxnEvent::Ask(verification) => {
                 let until = now.mono + self.options.ask_again_until;
-                self.questions.ask(question, until, front, now, out);
+                self.verifications.ask(verification, until, dispatcher, now, out);
             }
             TxnEvent::ProducerIds => {
                 for request in std::mem::take(&mut self.starting) {
-                    request.ask(front, now);
+                    request.ask(dispatcher, now);
                 }
             }
             TxnEvent::MarkerResult {
                 task,
                 partition,
                 error,
-            } => self.marker_told(task, &partition, error, front, now),
-            TxnEvent::Verified(answer) => self.questions.answered_there(answer, now, out),
+            } => self.marker_told(task, &partition, error, dispatcher, now),
+            TxnEvent::Verified(answer) => self.verifications.answered_there(answer, now, out),
             TxnEvent::Survey => {
-                let runtime = front.runtime();
+                let runtime = dispatcher.runtime();
                 let shards = runtime.active().filter_map(|shard| runtime.peek(shard));
                 let transactions = shards.map(|(_, committed)| committed).collect();
                 out.post(SurveyEvent::Transactions(transactions));
             }
             TxnEvent::MarkersAnswered(answer) => {
                 for (task, partition, error) in self.calls.answered(answer) {
-                    self.marker_told(task, &partition, error, front, now);
+                    self.marker_told(task, &partition, error, dispatcher, now);
                 }
             }
         }
@@ -287,46 +287,46 @@ impl Duties for TxnDuties {
 
     fn answer(
         &mut self,
-        asker: (Box<Question>, Instant),
+        asker: (Box<VerificationRequest>, Instant),
         answer: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
     ) {
-        self.questions.answered_here(asker, answer, now, out);
+        self.verifications.answered_here(asker, answer, now, out);
     }
 
     fn carry_out(
         &mut self,
         effect: EffectOf<TxnKind>,
-        front: &mut Front,
+        dispatcher: &mut TxnDispatcher,
         now: Now,
         out: &mut Outbox,
     ) {
         if let Effect::Task(markers) = effect {
-            self.begin(markers, front, now, out);
+            self.begin(markers, dispatcher, now, out);
         }
     }
 
-    fn led(&mut self, shard: i32, front: &Front, out: &mut Outbox) {
-        match front.epoch(shard) {
+    fn led(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
+        match dispatcher.epoch(shard) {
             Some(_) => _ = self.are_ids_at_hand(out),
             None => self.tasks.retain(|_, task| task.markers.shard != shard),
         }
     }
 
-    fn stepped(&mut self, front: &mut Front, now: Now, out: &mut Outbox) {
-        self.questions.ask_again(front, now, out);
+    fn stepped(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+        self.verifications.ask_again(dispatcher, now, out);
     }
 
-    fn tick(&mut self, front: &mut Front, now: Now, out: &mut Outbox) {
-        self.questions.ask_again(front, now, out);
-        self.send_again(front, now, out);
+    fn tick(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+        self.verifications.ask_again(dispatcher, now, out);
+        self.send_again(dispatcher, now, out);
     }
 
     fn deadline(&self) -> Instant {
         let tasks = self.tasks.values().map(|task| task.again).min();
-        let questions = self.questions.deadline();
-        tasks.unwrap_or(Instant::NEVER).min(questions)
+        let verifications = self.verifications.deadline();
+        tasks.unwrap_or(Instant::NEVER).min(verifications)
     }
 
     fn is_quick(event: &TxnEvent) -> bool {

@@ -127,7 +127,7 @@ impl Caller {
             return Ok(());
         };
         let allowed = self.may(operation, resource);
-        let question = AccessRequest {
+        let access = AccessRequest {
             principal: &self.principal,
             host: self.host,
             operation,
@@ -135,7 +135,7 @@ impl Caller {
             api: self.to.api,
             now: self.now.mono,
         };
-        authorizer.tell(&question, allowed);
+        authorizer.tell(&access, allowed);
         match allowed {
             true => Ok(()),
             false if authorizer.is_ready() => Err(code),

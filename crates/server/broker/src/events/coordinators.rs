@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition, Uuid};
-use milena_coordinator::{Front, Handoff, LargeAnswer, Marker, Response, Shard};
+use milena_coordinator::{Dispatcher, Handoff, LargeAnswer, Marker, Response, Shard};
 use milena_group::GroupShard;
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as ShareSummary;
 use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
@@ -15,7 +15,7 @@ use super::caller::{Amends, ClientRequest};
 use super::peers::{Asker, Lane, PeerAnswer};
 use super::reply::{Outbox, ReplyTo};
 use super::survey::SeenGroups;
-use super::verification::Question;
+use super::verification::VerificationRequest;
 
 /// The types that distinguish one kind of coordinator's events.
 pub trait Kind: fmt::Debug + 'static {
@@ -27,7 +27,7 @@ pub trait Kind: fmt::Debug + 'static {
 }
 
 /// The coordinator of a kind.
-pub type FrontOf<K> = Front<<K as Kind>::Shard, AnswerTo<<K as Kind>::Asker>>;
+pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, AnswerTo<<K as Kind>::Asker>>;
 
 /// The destination of a coordinator's response.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub type ResponseTo<Q> = <<Q as OwnRequest>::Request as Request>::Response;
 
 /// A [`ClientRequest`] of any API, addressed to its coordinator.
 pub trait ToCoordinator<K: Kind>: fmt::Debug + Send {
-    fn ask(self: Box<Self>, front: &mut FrontOf<K>, now: Now);
+    fn ask(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now);
 
     fn is_quick(&self) -> bool;
 
@@ -190,7 +190,7 @@ pub enum TxnKind {}
 impl Kind for TxnKind {
     type Shard = TxnShard;
     /// A verification request on which a client request depends, and its retry deadline.
-    type Asker = (Box<Question>, Instant);
+    type Asker = (Box<VerificationRequest>, Instant);
     type Event = TxnEvent;
 }
 
@@ -200,7 +200,7 @@ pub enum TxnEvent {
     /// InitProducerId with a transactional id: the producer may need a producer id.
     Start(Box<dyn ToCoordinator<TxnKind>>),
     /// Verifies that a producer may write.
-    Ask(Box<Question>),
+    Ask(Box<VerificationRequest>),
     /// The controller granted producer ids, or refused them.
     ProducerIds,
     /// The result of writing a marker to one partition.

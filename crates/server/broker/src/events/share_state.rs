@@ -9,7 +9,7 @@ use milena_coordinator::{RequestContext, Response};
 use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
-use super::coordinators::{AnswerTo, FrontOf, Kind};
+use super::coordinators::{AnswerTo, DispatcherOf, Kind};
 use super::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
 use super::reply::Outbox;
 
@@ -47,7 +47,7 @@ pub trait StateCall: fmt::Debug + Send {
     fn of(&self) -> &SharePartition;
 
     /// Sends the request to the local coordinator.
-    fn ask(&self, front: &mut FrontOf<ShareStateKind>, number: u64, now: Now);
+    fn ask(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now);
 
     /// Builds the call to a remote coordinator.
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall;
@@ -100,10 +100,10 @@ impl<R: StateRequest> StateCall for Call<R> {
         &self.of
     }
 
-    fn ask(&self, front: &mut FrontOf<ShareStateKind>, number: u64, now: Now) {
+    fn ask(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now) {
         let context = RequestContext::own(R::MAX_VERSION);
         let request = R::of_one(&self.of, self.asked.clone());
-        request.ask(front, AnswerTo::Other(number), context, now);
+        request.ask(dispatcher, AnswerTo::Other(number), context, now);
     }
 
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall {

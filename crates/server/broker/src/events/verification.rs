@@ -54,7 +54,7 @@ pub trait AwaitsVerification: fmt::Debug + Send {
 
 /// A verification request, and the client request that waits for it.
 #[derive(Debug)]
-pub struct Question {
+pub struct VerificationRequest {
     pub transactional_id: Str,
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -63,7 +63,7 @@ pub struct Question {
     pub held: Box<dyn AwaitsVerification>,
 }
 
-impl OwnRequest for Question {
+impl OwnRequest for VerificationRequest {
     type Kind = TxnKind;
     type Request = AddPartitionsToTxnRequest;
     const LANE: Lane = Lane::Verification;
@@ -123,7 +123,7 @@ impl OwnRequest for Question {
     }
 }
 
-impl Question {
+impl VerificationRequest {
     /// The result of each partition, mapped to errors that the client supports.
     fn verdicts(&self, response: &AddPartitionsToTxnResponse) -> Verdicts {
         let transactions = response.results_by_transaction.iter();

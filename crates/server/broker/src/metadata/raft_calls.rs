@@ -34,7 +34,7 @@ struct Sent {
 /// A peer's address according to ZooKeeper. Ids below −1 denote bootstrap peers, which may know the leader.
 fn told(peer: i32, controllers: &Controllers) -> Option<&(String, u16)> {
     match usize::try_from(-2 - i64::from(peer)) {
-        Ok(turn) => controllers.values().nth(turn % controllers.len().max(1)),
+        Ok(index) => controllers.values().nth(index % controllers.len().max(1)),
         Err(_) => controllers.get(&peer),
     }
 }

@@ -139,17 +139,17 @@ impl Sessions {
             session.partitions = change.apply(&session.partitions)?;
         }
         let before = std::mem::replace(&mut session.connection, change.connection);
-        let mut turns = session.partitions.clone();
-        if !turns.is_empty() {
-            let first = change.epoch.max(0) as usize % turns.len();
-            turns.rotate_left(first);
+        let mut rotated = session.partitions.clone();
+        if !rotated.is_empty() {
+            let first = change.epoch.max(0) as usize % rotated.len();
+            rotated.rotate_left(first);
         }
         if before != change.connection {
             table.by_connection.remove(&(before, member.clone()));
             let its = (change.connection, member.clone());
             table.by_connection.insert(its);
         }
-        Ok(turns)
+        Ok(rotated)
     }
 
     /// Advances the session for a ShareAcknowledge request.

@@ -25,8 +25,8 @@ use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
 
 /// Brokers take turns by rank, so that they rarely create a marker each.
-const TURN: Duration = Duration::from_millis(300);
-const TURNS_MAX: usize = 10;
+const RANK_DELAY: Duration = Duration::from_millis(300);
+const RANK_MAX: usize = 10;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The controller is usually faster, also during an election.
 const FAILURE_GRACE: Duration = Duration::from_secs(10);
@@ -70,9 +70,9 @@ impl Manager {
         let brokers = image.cluster.brokers.values();
         let rank = brokers.filter(|it| it.is_active() && it.id < me).count();
         let since = *self.store.adoption.needed_since.get_or_insert(now);
-        let turn = since + TURN * rank.min(TURNS_MAX) as u32;
-        if now < turn {
-            return Some(turn);
+        let start_at = since + RANK_DELAY * rank.min(RANK_MAX) as u32;
+        if now < start_at {
+            return Some(start_at);
         }
         let samples = self.sample_recorded();
         if samples.is_empty() && image.topics.id(TOPIC).is_some() && !self.topic.is_loaded() {

@@ -35,11 +35,11 @@ fn each_api_checks_the_same_acls_as_kafka() {
          listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\n",
     );
     let ours = rights_table::of(&mut lone);
-    let questions = |table: &str| -> Vec<String> {
+    let sections = |table: &str| -> Vec<String> {
         let parts = table.split("\n== ").skip(1);
         parts.map(|part| part.trim().to_owned()).collect()
     };
-    let (ours, kafka) = (questions(&ours), questions(KAFKA));
+    let (ours, kafka) = (sections(&ours), sections(KAFKA));
     let differing = ours
         .iter()
         .zip(&kafka)

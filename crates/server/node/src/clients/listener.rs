@@ -202,7 +202,7 @@ async fn admit_to_quorum(
         of_listener: own("max.connection.creation.rate").map(f64::from),
         ..Rates::default()
     };
-    wait_for_turn(address, listener, &rates, edge).await?;
+    wait_for_rate_limit(address, listener, &rates, edge).await?;
     let most = || own("max.connections").map_or(usize::MAX, |most| most as usize);
     wait_for_room(|| edge.admission.admit_to_quorum(listener, most())).await
 }
@@ -220,7 +220,7 @@ async fn admit(
         let of_address = view.quotas.connection_rate(address.ip());
         Rates::of(layers.current(), name, is_protected, of_address)
     };
-    wait_for_turn(address, listener, &rates, edge).await?;
+    wait_for_rate_limit(address, listener, &rates, edge).await?;
     let admit = || {
         let layers = edge.broker.view.layers();
         let config = layers.current();
@@ -231,15 +231,15 @@ async fn admit(
     wait_for_room(admit).await
 }
 
-async fn wait_for_turn(
+async fn wait_for_rate_limit(
     address: SocketAddr,
     listener: usize,
     rates: &Rates,
     edge: &Edge,
 ) -> Result<(), NotAdmitted> {
     let (counted, now) = (&edge.connection_rates, edge.clock.now().mono);
-    let turn = counted.count(address.ip(), listener, rates, now);
-    match turn.map_err(NotAdmitted::Rate)? {
+    let throttle = counted.count(address.ip(), listener, rates, now);
+    match throttle.map_err(NotAdmitted::Rate)? {
         Duration::ZERO => {}
         pause => tokio::time::sleep(pause).await,
     }

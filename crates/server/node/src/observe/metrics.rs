@@ -20,7 +20,7 @@ use crate::os::{platform, thread};
 use crate::threads::NETWORK_THREADS;
 
 /// How long a scrape waits while another page is being rendered.
-const TURN_MAX: Duration = Duration::from_secs(10);
+const RENDER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long the first scrape waits for the group survey.
 const SURVEY_MAX: Duration = Duration::from_secs(1);
 const SURVEY_PAUSE: Duration = Duration::from_millis(5);
@@ -82,7 +82,7 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
         hides_names,
         edge: edge.clone(),
         login: password.map(|password| Login::new(None, password)),
-        turn: Arc::new(Semaphore::new(1)),
+        render_permit: Arc::new(Semaphore::new(1)),
     });
     let answer = move |request| -> Answer { Box::pin(site.clone().answer(request)) };
     Server::start(socket, options, Arc::new(answer)).map_err(|error| error.to_string())
@@ -103,7 +103,7 @@ struct Site {
     /// `metrics.hide.names` is set, and there is no password.
     hides_names: bool,
     /// Only one page is rendered at a time.
-    turn: Arc<Semaphore>,
+    render_permit: Arc<Semaphore>,
 }
 
 impl Site {
@@ -139,7 +139,7 @@ impl Site {
             );
         };
         let only = request.query().all("name[]").map(str::to_owned).collect();
-        let Ok(turn) = timeout(TURN_MAX, self.turn.clone().acquire_owned()).await else {
+        let Ok(permit) = timeout(RENDER_WAIT_MAX, self.render_permit.clone().acquire_owned()).await else {
             return Response::text(503, "Another scrape is in progress.");
         };
         let content_type = if beans.is_empty() {
@@ -149,7 +149,7 @@ impl Site {
         };
         let (edge, hides_names) = (self.edge.clone(), self.hides_names);
         let body = Body::written(move |out| {
-            let _turn = turn;
+            let _permit = permit;
             thread::yield_cores();
             let show = |sink: &mut dyn Sink| {
                 if hides_names {

@@ -9,7 +9,7 @@ use milena_config::alter::{self, AlterOp, ConfigValues, Context, Refused, Resour
 use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties};
 
 use super::super::java;
-use super::{Questions, configs, pairs};
+use super::{Comparer, configs, pairs};
 
 /// Starts a broker and runs the requests.
 pub(super) fn run() -> Result<(), String> {
@@ -45,17 +45,17 @@ fn converse(dir: &Path, address: &str) -> Result<(), String> {
     // A cluster formatted with eligible leader replicas starts with this cluster-wide config.
     let first = configs(&[("min.insync.replicas", "1")]);
     let mut cluster = Cluster {
-        questions: Questions::start(&[address])?,
+        comparer: Comparer::start(&[address])?,
         layers: Layers::new(config),
         resources: BTreeMap::from([((ResourceType::Broker, String::new()), first)]),
     };
     cluster.relayer()?;
     cluster.play()?;
-    cluster.questions.finish()
+    cluster.comparer.finish()
 }
 
 struct Cluster {
-    questions: Questions,
+    comparer: Comparer,
     layers: Layers,
     resources: BTreeMap<(ResourceType, String), ConfigValues>,
 }
@@ -201,7 +201,7 @@ impl Cluster {
             }
             Err(refused) => refused.to_string(),
         };
-        self.questions
+        self.comparer
             .ask(&["create", name, &pairs(own.iter().copied())], &answer)
     }
 
@@ -235,7 +235,7 @@ impl Cluster {
             .iter()
             .map(|(op, key, value)| format!("{}={key}={value}", format!("{op:?}").to_uppercase()))
             .collect();
-        self.questions
+        self.comparer
             .ask(&["alter", kind.name(), name, &text.join("\u{1f}")], &answer)
     }
 
@@ -279,7 +279,7 @@ impl Cluster {
         };
         let entries = entries.map_err(|e| e.to_string())?;
         let answer = lines(&entries, described);
-        self.questions
+        self.comparer
             .ask(&["describe", kind.name(), name, until], &answer)
     }
 }

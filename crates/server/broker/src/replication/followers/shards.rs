@@ -50,8 +50,8 @@ fn route_catch_up(event: CatchUpEvent, count: usize, to: Deliver<'_, CatchUpEven
 pub(super) fn fetcher_of(id: TopicIdPartition, owner: Owner, fetchers: u16) -> u16 {
     let (index, count) = (owner.index as u32, owner.count as u32);
     let own = (u32::from(fetchers) - index).div_ceil(count);
-    let turn = topic_hash(id).wrapping_add(id.partition as u32 / count);
-    (index + count * (turn % own)) as u16
+    let hash = topic_hash(id).wrapping_add(id.partition as u32 / count);
+    (index + count * (hash % own)) as u16
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! compares Milena's. One rejection of each kind is recorded in full, with its message and other fields.
 
 mod people;
-mod questions;
+mod requests;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -49,7 +49,7 @@ pub fn of(node: &mut impl Node) -> String {
         text: String::new(),
     };
     table.prepare();
-    questions::ask_all(&mut table);
+    requests::ask_all(&mut table);
     table.text
 }
 

@@ -1,4 +1,4 @@
-//! A shard's context while it handles an operation ([`Turn`]), and the records that it appends ([`Write`]). Neither
+//! A shard's context while it handles an operation ([`ShardContext`]), and the records that it appends ([`Write`]). Neither
 //! depends on the shard's type, so that a part of a shard, such as one group type, can use them.
 
 use std::any::Any;
@@ -6,12 +6,12 @@ use std::any::Any;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
 use crate::event::Batch;
-use crate::question::Ticket;
+use crate::operation::Ticket;
 use crate::shard::{Producer, Shard};
 use crate::timers::Timers;
 
-/// The [`Turn`] and the [`Write`] of a shard.
-pub type TurnOf<'a, S> = Turn<'a, <S as Shard>::Timer, <S as Shard>::Task>;
+/// The [`ShardContext`] and the [`Write`] of a shard.
+pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task>;
 pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::After>;
 
 /// A result with its ticket number.
@@ -27,7 +27,7 @@ pub(crate) enum Output<K> {
 }
 
 /// A shard's context while it handles an operation. `T` identifies a timer; `K` is a task for the owner.
-pub struct Turn<'a, T, K> {
+pub struct ShardContext<'a, T, K> {
     pub now: Now,
     pub prng: &'a mut Prng,
     /// The leader epoch.
@@ -38,7 +38,7 @@ pub struct Turn<'a, T, K> {
     pub(crate) outputs: &'a mut Vec<Output<K>>,
 }
 
-impl<T: Ord + Clone, K> Turn<'_, T, K> {
+impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     /// The replicated state at the high watermark, for responses that are sent immediately.
     pub fn committed<S: Shard>(&self, shard: &S) -> S::Snapshot {
         let snapshot = self

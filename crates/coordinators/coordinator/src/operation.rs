@@ -9,9 +9,9 @@ use std::sync::Arc;
 use milena_base::{ErrorCode, Now};
 use milena_protocol::{Answer, EncodeError, Message, Str, Writer};
 
-use crate::front::Front;
+use crate::dispatcher::Dispatcher;
 use crate::shard::Shard;
-use crate::turn::{TurnOf, WriteOf};
+use crate::context::{ShardContextOf, WriteOf};
 
 /// Decides which topics a client may see among those that its request does not name.
 pub trait TopicAuthorizer: Debug + Send + Sync {
@@ -55,20 +55,20 @@ pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
     }
 
     /// Validates the request and routes it to its shards. Exactly one response is sent to `to`.
-    fn ask<To>(self, front: &mut Front<S, To>, to: To, context: RequestContext, now: Now);
+    fn ask<To>(self, dispatcher: &mut Dispatcher<S, To>, to: To, context: RequestContext, now: Now);
 }
 
 /// An operation on one shard.
-pub trait Question<S: Shard>: Send + Sized + 'static {
+pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
     type Answer: Answer + Send + 'static;
 
-    /// Executes the operation. The result is returned through [`crate::Turn::reply`], or together with records through
+    /// Executes the operation. The result is returned through [`crate::ShardContext::reply`], or together with records through
     /// [`Write::answer`](crate::Write::answer). The shard may also keep the ticket and respond later.
     fn decide(
         self,
         shard: &mut S,
         ticket: Ticket<Self::Answer>,
-        turn: &mut TurnOf<'_, S>,
+        context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
     /// The result if the shard is unavailable: `NOT_COORDINATOR` or `COORDINATOR_LOAD_IN_PROGRESS`.
@@ -155,7 +155,7 @@ impl<M: Message + Send> Response for M {
 pub(crate) type Outcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
 
 /// The final result of an operation, after its records were committed or have failed.
-pub(crate) fn settled<S: Shard, Q: Question<S>>((answer, result): Outcome) -> Box<Q::Answer> {
+pub(crate) fn settled<S: Shard, Q: ShardOperation<S>>((answer, result): Outcome) -> Box<Q::Answer> {
     let answer = answer.downcast::<Q::Answer>();
     let answer = answer.expect("a ticket is answered with its own type");
     match result {
@@ -170,20 +170,20 @@ pub(crate) trait Waiting<S: Shard>: Send {
         self: Box<Self>,
         shard: &mut S,
         ticket: u64,
-        turn: &mut TurnOf<'_, S>,
+        context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
     fn refuse(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
 }
 
-impl<S: Shard, Q: Question<S>> Waiting<S> for Q {
+impl<S: Shard, Q: ShardOperation<S>> Waiting<S> for Q {
     fn decide_now(
         self: Box<Self>,
         shard: &mut S,
         ticket: u64,
-        turn: &mut TurnOf<'_, S>,
+        context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>> {
-        self.decide(shard, Ticket::new(ticket), turn)
+        self.decide(shard, Ticket::new(ticket), context)
     }
 
     fn refuse(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {

@@ -8,10 +8,10 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 use crate::event::{Effect, Event, LargeAnswer};
 use crate::handoff::{Content, Handoff};
 use crate::place::{Owner, owner_of, partition_for};
-use crate::question::{Outcome, Question, Response, settled};
+use crate::operation::{Outcome, ShardOperation, Response, settled};
 use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
-use crate::turn::Output;
+use crate::context::Output;
 
 type Finish = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
 type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
@@ -24,7 +24,7 @@ enum AnswerRoute<To> {
     Part(u64, usize),
     Marker(To),
     /// The result is returned to the front with this index, under that front's ticket.
-    Front(usize, u64),
+    Dispatcher(usize, u64),
 }
 
 /// A response that combines the results of several shards, in request order.
@@ -38,9 +38,9 @@ struct Gather<To> {
 }
 
 /// All shards of one kind that this node leads. Requests enter through [`crate::Request::ask`], and partition events
-/// through [`Front::step`]. The owner performs the effects of [`Front::poll`] in order. `To` is the destination of a
-/// response. Several fronts can divide the partitions between them ([`Front::owned_by`]).
-pub struct Front<S: Shard, To> {
+/// through [`Dispatcher::step`]. The owner performs the effects of [`Dispatcher::poll`] in order. `To` is the destination of a
+/// response. Several fronts can divide the partitions between them ([`Dispatcher::owned_by`]).
+pub struct Dispatcher<S: Shard, To> {
     runtime: Runtime<S>,
     owner: Owner,
     handoffs: VecDeque<Handoff<S>>,
@@ -53,10 +53,10 @@ pub struct Front<S: Shard, To> {
     effects: VecDeque<Effect<S::Task, To>>,
 }
 
-impl<S: Shard, To> Front<S, To> {
+impl<S: Shard, To> Dispatcher<S, To> {
     /// `partitions` is the number of partitions of the internal topic, or the configured number if there is no topic yet.
-    pub fn new(shared: S::Shared, partitions: i32, prng: Prng) -> Front<S, To> {
-        Front {
+    pub fn new(shared: S::Shared, partitions: i32, prng: Prng) -> Dispatcher<S, To> {
+        Dispatcher {
             runtime: Runtime::new(shared, prng),
             owner: Owner::SOLE,
             handoffs: VecDeque::new(),
@@ -72,7 +72,7 @@ impl<S: Shard, To> Front<S, To> {
     /// Makes this one of several fronts. It must receive the events and markers of the partitions that [`owner_of`]
     /// assigns to it, and no others. It accepts requests for any partition.
     #[must_use]
-    pub fn owned_by(mut self, owner: Owner) -> Front<S, To> {
+    pub fn owned_by(mut self, owner: Owner) -> Dispatcher<S, To> {
         self.owner = owner;
         self
     }
@@ -125,61 +125,61 @@ impl<S: Shard, To> Front<S, To> {
     }
 
     /// Routes an operation to one shard and responds with its result.
-    pub fn ask<Q: Question<S>>(&mut self, to: To, shard: i32, question: Q, now: Now)
+    pub fn ask<Q: ShardOperation<S>>(&mut self, to: To, shard: i32, operation: Q, now: Now)
     where
         Q::Answer: Response,
     {
         let finish = |outcome| settled::<S, Q>(outcome) as Box<dyn Response>;
         let asked = AnswerRoute::Whole(to, Box::new(finish));
-        self.question(Some(asked), shard, question, now);
+        self.route(Some(asked), shard, operation, now);
     }
 
     /// Routes an operation to one shard; `then` builds the response from its result.
-    pub fn ask_then<Q: Question<S>, A: Response>(
+    pub fn ask_then<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
         shard: i32,
-        question: Q,
+        operation: Q,
         then: impl FnOnce(Q::Answer) -> A + Send + 'static,
         now: Now,
     ) {
         let finish = |outcome| Box::new(then(*settled::<S, Q>(outcome))) as Box<dyn Response>;
         let asked = AnswerRoute::Whole(to, Box::new(finish));
-        self.question(Some(asked), shard, question, now);
+        self.route(Some(asked), shard, operation, now);
     }
 
     /// Routes operations to several shards; `compose` builds one response from their results, which are in the same
     /// order.
-    pub fn ask_each<Q: Question<S>, A: Response>(
+    pub fn ask_each<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
-        questions: Vec<(i32, Q)>,
+        operations: Vec<(i32, Q)>,
         compose: impl FnOnce(Vec<Q::Answer>) -> A + Send + 'static,
         now: Now,
     ) {
-        self.gather(to, questions, compose, false, now);
+        self.gather(to, operations, compose, false, now);
     }
 
-    /// Like [`Front::ask_each`], for a slow `compose`. The owner runs it through [`Effect::LargeAnswer`].
-    pub fn ask_each_large<Q: Question<S>, A: Response>(
+    /// Like [`Dispatcher::ask_each`], for a slow `compose`. The owner runs it through [`Effect::LargeAnswer`].
+    pub fn ask_each_large<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
-        questions: Vec<(i32, Q)>,
+        operations: Vec<(i32, Q)>,
         compose: impl FnOnce(Vec<Q::Answer>) -> A + Send + 'static,
         now: Now,
     ) {
-        self.gather(to, questions, compose, true, now);
+        self.gather(to, operations, compose, true, now);
     }
 
-    fn gather<Q: Question<S>, A: Response>(
+    fn gather<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
-        questions: Vec<(i32, Q)>,
+        operations: Vec<(i32, Q)>,
         compose: impl FnOnce(Vec<Q::Answer>) -> A + Send + 'static,
         is_large: bool,
         now: Now,
     ) {
-        if questions.is_empty() {
+        if operations.is_empty() {
             return self.answer(to, compose(Vec::new()));
         }
         let compose = |parts: Vec<Outcome>| {
@@ -190,27 +190,27 @@ impl<S: Shard, To> Front<S, To> {
         let number = self.tickets;
         let gather = Gather {
             to,
-            parts: questions.iter().map(|_| None).collect(),
-            missing: questions.len(),
+            parts: operations.iter().map(|_| None).collect(),
+            missing: operations.len(),
             compose: Box::new(compose),
             is_large,
         };
         self.gathers.insert(number, gather);
-        for (place, (shard, question)) in questions.into_iter().enumerate() {
+        for (place, (shard, operation)) in operations.into_iter().enumerate() {
             let part = AnswerRoute::Part(number, place);
-            self.question(Some(part), shard, question, now);
+            self.route(Some(part), shard, operation, now);
         }
     }
 
     /// Notifies a shard and discards the result.
-    pub fn tell<Q: Question<S>>(&mut self, shard: i32, question: Q, now: Now) {
-        self.question(None, shard, question, now);
+    pub fn tell<Q: ShardOperation<S>>(&mut self, shard: i32, operation: Q, now: Now) {
+        self.route(None, shard, operation, now);
     }
 
-    /// Like [`Front::tell`], for all active shards.
-    pub fn tell_all<Q: Question<S> + Clone>(&mut self, question: &Q, now: Now) {
+    /// Like [`Dispatcher::tell`], for all active shards.
+    pub fn tell_all<Q: ShardOperation<S> + Clone>(&mut self, operation: &Q, now: Now) {
         for shard in self.runtime.active().collect::<Vec<_>>() {
-            self.tell(shard, question.clone(), now);
+            self.tell(shard, operation.clone(), now);
         }
     }
 
@@ -230,11 +230,11 @@ impl<S: Shard, To> Front<S, To> {
         self.deliver();
     }
 
-    fn question<Q: Question<S>>(
+    fn route<Q: ShardOperation<S>>(
         &mut self,
         asked: Option<AnswerRoute<To>>,
         shard: i32,
-        question: Q,
+        operation: Q,
         now: Now,
     ) {
         self.tickets += 1;
@@ -244,21 +244,21 @@ impl<S: Shard, To> Front<S, To> {
         }
         let to = owner_of(shard, self.owner.count);
         if to != self.owner.index {
-            let content = Content::Question {
+            let content = Content::Operation {
                 from: self.owner.index,
                 shard,
                 partitions: self.partitions,
-                question: Box::new(question),
+                operation: Box::new(operation),
             };
             return self.hand_off(to, ticket, content);
         }
         let outputs = &mut self.outputs;
         match self.runtime.availability(shard) {
             Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
-                slot.ask(ticket, question, context)
+                slot.ask(ticket, operation, context)
             }),
             Err(error) => {
-                let refused = (ticket, Box::new(question.refused(error)) as _);
+                let refused = (ticket, Box::new(operation.refused(error)) as _);
                 outputs.push(Output::Answer(refused, Ok(())));
             }
         }
@@ -267,7 +267,7 @@ impl<S: Shard, To> Front<S, To> {
 
     // Other fronts.
 
-    /// The next message for another front, which receives it through [`Front::take_handoff`].
+    /// The next message for another front, which receives it through [`Dispatcher::take_handoff`].
     pub fn poll_handoff(&mut self) -> Option<Handoff<S>> {
         self.handoffs.pop_front()
     }
@@ -283,16 +283,16 @@ impl<S: Shard, To> Front<S, To> {
     /// Handles a message from another front.
     pub fn take_handoff(&mut self, handoff: Handoff<S>, now: Now) {
         match handoff.content {
-            Content::Question {
+            Content::Operation {
                 from,
                 shard,
                 partitions,
-                question,
+                operation,
             } => {
                 self.tickets += 1;
                 let ticket = self.tickets;
                 self.asked
-                    .insert(ticket, AnswerRoute::Front(from, handoff.ticket));
+                    .insert(ticket, AnswerRoute::Dispatcher(from, handoff.ticket));
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
                 let available = if partitions == self.partitions {
                     self.runtime.availability(shard)
@@ -302,10 +302,10 @@ impl<S: Shard, To> Front<S, To> {
                 let outputs = &mut self.outputs;
                 match available {
                     Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
-                        question.ask(slot, ticket, context)
+                        operation.ask(slot, ticket, context)
                     }),
                     Err(error) => {
-                        outputs.push(Output::Answer((ticket, question.refusal(error)), Ok(())));
+                        outputs.push(Output::Answer((ticket, operation.refusal(error)), Ok(())));
                     }
                 }
                 self.deliver();
@@ -368,7 +368,7 @@ impl<S: Shard, To> Front<S, To> {
                 }
                 (to, compose(parts))
             }
-            AnswerRoute::Front(to, ticket) => {
+            AnswerRoute::Dispatcher(to, ticket) => {
                 self.hand_off(to, ticket, Content::Result(outcome));
                 return None;
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use milena_base::{Epoch, Instant, Now, TopicIdPartition};
 use milena_protocol::Str;
 
-pub(crate) type Turn<'a> = milena_coordinator::Turn<'a, Timer, StateTask>;
+pub(crate) type ShardContext<'a> = milena_coordinator::ShardContext<'a, Timer, StateTask>;
 
 /// A share group's request to the share coordinator, with one operation per partition. The owner responds with
 /// [`crate::StateTaskResults`].
