@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use milena_auth::{Answer, Handshake, Session};
+use milena_auth::{AuthResult, Handshake, Session};
 use milena_base::Now;
 use milena_connection::{Connection, Incoming, Limits, Reply};
 use milena_protocol::{
@@ -59,7 +59,7 @@ pub fn serve(input: &[u8]) {
             return;
         };
         let sequence = incoming.sequence;
-        let reply = match answer(&session, incoming, now) {
+        let reply = match handle(&session, incoming, now) {
             Ok(true) => Reply::Silent(Duration::ZERO),
             Ok(false) => Reply::Close("it is refused, or is in".into()),
             Err(error) => Reply::Close(error.to_string()),
@@ -69,7 +69,7 @@ pub fn serve(input: &[u8]) {
 }
 
 /// Whether authentication continues.
-fn answer(session: &Session, incoming: Incoming, now: Now) -> Result<bool, DecodeError> {
+fn handle(session: &Session, incoming: Incoming, now: Now) -> Result<bool, DecodeError> {
     let (body, version) = (incoming.body, incoming.version);
     Ok(match incoming.api {
         _ if incoming.unsupported_version => true,
@@ -80,8 +80,8 @@ fn answer(session: &Session, incoming: Incoming, now: Now) -> Result<bool, Decod
         }
         ApiKey::SaslAuthenticate => {
             let request = SaslAuthenticateRequest::from_bytes(body, version)?;
-            let answer = session.authenticate(&request.auth_bytes, users(), now);
-            !matches!(answer, Answer::Refused(_))
+            let result = session.authenticate(&request.auth_bytes, users(), now);
+            !matches!(result, AuthResult::Refused(_))
         }
         _ => false,
     })

@@ -1,6 +1,6 @@
 //! The messages of a login: a byte for the mechanism, then one to three messages with [`NEXT`] between them.
 
-use milena_auth::Answer;
+use milena_auth::AuthResult;
 
 use crate::listener::{MECHANISMS, connect, now, users};
 
@@ -39,7 +39,7 @@ pub fn log_in(input: &[u8]) {
     for message in messages.split(|byte| *byte == NEXT).take(3) {
         let message = with_nonce(message, &nonce);
         match session.authenticate(&message, users(), now) {
-            Answer::Next(told, _) => nonce = nonce_in(&told),
+            AuthResult::Next(told, _) => nonce = nonce_in(&told),
             _ => return,
         }
     }

@@ -4,7 +4,7 @@
 //! `cargo xtask fuzz` runs it with the project's pinned compiler. The targets are listed in `targets.rs`.
 #![forbid(unsafe_code)]
 
-mod answers;
+mod responses;
 mod certificates;
 mod connection;
 mod listener;

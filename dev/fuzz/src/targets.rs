@@ -1,6 +1,6 @@
 //! All parsers of untrusted input.
 
-use crate::{answers, certificates, connection, login, tokens};
+use crate::{responses, certificates, connection, login, tokens};
 
 /// A parser, and inputs that it accepts.
 pub struct Target {
@@ -23,10 +23,10 @@ pub const TARGETS: &[Target] = &[
     target("certificate", certificates::examples, certificates::show),
     target("signed-token", tokens::tokens, tokens::take_token),
     target("issuer-keys", tokens::keys, tokens::take_keys),
-    target("answers", answers::examples, answers::hear),
+    target("answers", responses::examples, responses::hear),
     target(
         "zookeeper",
-        answers::zookeeper_examples,
-        answers::hear_zookeeper,
+        responses::zookeeper_examples,
+        responses::hear_zookeeper,
     ),
 ];

@@ -56,7 +56,7 @@ impl Place {
             issuer: KeyPair::generate_for(&PKCS_ED25519).expect("there is randomness"),
             asked: AtomicU64::new(0),
         };
-        place.answer(place.keys().into_bytes());
+        place.refresh_keys(place.keys().into_bytes());
         place
     }
 
@@ -72,7 +72,7 @@ impl Place {
     }
 
     /// Refreshes the keys with this response from the issuer.
-    fn answer(&self, body: Vec<u8>) {
+    fn refresh_keys(&self, body: Vec<u8>) {
         let hour = self.asked.fetch_add(1, Ordering::Relaxed);
         let now = Now::from_millis(2 * hour * HOUR_MS, 0);
         let no_file = |_: &std::path::Path| Err(std::io::ErrorKind::NotFound.into());
@@ -149,7 +149,7 @@ pub fn take_keys(input: &[u8]) {
     let Some((form, rest)) = input.split_first() else {
         return;
     };
-    place.answer(rest.to_vec());
+    place.refresh_keys(rest.to_vec());
     let header = HEADERS[usize::from(*form) % HEADERS.len()];
     let parts = [header.as_bytes(), CLAIMS.as_bytes(), &[7; 64]].map(encode);
     place.log_in(parts.join(".").as_bytes());

@@ -259,11 +259,11 @@ fn plan(criterion: &mut Criterion) {
         group.throughput(Throughput::Elements(PARTITIONS as u64));
         group.bench_function(format!("a fetch of 1,000 partitions {name}"), |bench| {
             bench.iter(|| {
-                let answers = partitions
+                let results = partitions
                     .iter()
                     .map(|one| one.read(wanted(Offset(offset))));
-                answers
-                    .filter(|answer| answer.as_ref().is_ok_and(|answer| answer.slice.is_some()))
+                results
+                    .filter(|result| result.as_ref().is_ok_and(|result| result.slice.is_some()))
                     .count()
             });
         });
@@ -325,7 +325,7 @@ fn counts(criterion: &mut Criterion) {
             let weight = requests.weight_of_next(ApiKey::Produce, 13, black_box(7));
             requests.came(kind, 13, 7);
             partition.appended(1, black_box(1_100));
-            requests.answered(ApiKey::Produce, &fine, 7);
+            requests.record_response(ApiKey::Produce, &fine, 7);
             if weight.is_some() {
                 requests.took(kind, &Took::default());
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
-use milena_broker::{AskedBy, Lane, PeerCall, Unanswered};
+use milena_broker::{AskedBy, Lane, PeerCall, CallError};
 use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -56,8 +56,8 @@ impl Line {
     fn take(&mut self, parcel: Parcel, now: Instant) {
         match parcel {
             Parcel::Opened => self.link.connected(now),
-            Parcel::Refused => self.link.ended(Unanswered::Refused, now),
-            Parcel::Closed => self.link.ended(Unanswered::Unreachable, now),
+            Parcel::Refused => self.link.ended(CallError::Refused, now),
+            Parcel::Closed => self.link.ended(CallError::Unreachable, now),
             Parcel::Frame(bytes) => {
                 self.link.buffer().extend_from_slice(&bytes);
                 self.link.received(now);
@@ -100,7 +100,7 @@ impl World {
         let (id, life) = (BrokerId(self.nodes[node].id()), self.nodes[node].life);
         let live = self.nodes[node].live.as_mut().expect("it called");
         let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
-            let post = call.end(Err(Unanswered::Unknown)).into_post();
+            let post = call.end(Err(CallError::Unknown)).into_post();
             return self.post(node, post);
         };
         let (view, target) = (&live.broker.view, (host.clone(), port, call.lane));
@@ -176,15 +176,15 @@ impl World {
                     );
                     self.hang_up(opener);
                 }
-                Action::Answer(Waits::Mailbox(node, by), result) => {
+                Action::Response(Waits::Mailbox(node, by), result) => {
                     let post = by.told(result).into_post();
                     self.digest_post(node, &post);
                     self.post(node, post);
                 }
-                Action::Answer(Waits::Actor(index, tag), result) => {
-                    let is_served = !matches!(result, Err(Unanswered::UnsupportedVersion));
+                Action::Response(Waits::Actor(index, tag), result) => {
+                    let is_served = !matches!(result, Err(CallError::UnsupportedVersion));
                     assert!(is_served, "clients know what nodes serve");
-                    self.run_client(index, |actor, cx| actor.answered(tag, result.ok(), cx));
+                    self.run_client(index, |actor, cx| actor.on_response(tag, result.ok(), cx));
                 }
             }
         }

@@ -216,7 +216,7 @@ impl World {
         }
     }
 
-    pub fn late_answer(&mut self, to: ReplyTo, reply: Reply) {
+    pub fn send_deferred_response(&mut self, to: ReplyTo, reply: Reply) {
         let id = to.connection.0;
         if let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
             end.settle(to.sequence, reply);

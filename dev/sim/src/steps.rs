@@ -222,13 +222,13 @@ impl World {
     pub fn deliver(&mut self, node: usize, out: Outbox) {
         let life = self.nodes[node].life;
         for (to, reply) in out.replies {
-            let has_answer = matches!(reply, Reply::Now(_));
-            assert!(has_answer, "{:?} has no answer: {reply:?}", to.api);
+            let has_response = matches!(reply, Reply::Now(_));
+            assert!(has_response, "{:?} has no answer: {reply:?}", to.api);
             // A task on another thread handles it.
             let at = self.now + MICRO + self.prng.below(20 * MICRO);
             self.at(
                 at,
-                Event::Answer {
+                Event::Response {
                     to,
                     reply,
                     node,
@@ -261,8 +261,8 @@ impl World {
             Post::Deferred(work) => {
                 self.on_node(node, |_, now, out| work.carry_out(now, out));
             }
-            Post::Large(answer) => {
-                self.on_node(node, |_, _, out| answer.send(out));
+            Post::Large(response) => {
+                self.on_node(node, |_, _, out| response.send(out));
             }
             Post::Remote(task) => {
                 // A node that has left drops its tasks.

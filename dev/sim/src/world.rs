@@ -41,7 +41,7 @@ pub enum Event {
     /// A link's timer.
     Line(Opener),
     /// A deferred response reaches its connection's task.
-    Answer {
+    Response {
         to: ReplyTo,
         reply: Reply,
         node: usize,
@@ -344,7 +344,7 @@ impl World {
             Event::Mail { node, .. }
             | Event::Waiters { node, .. }
             | Event::Remote { node, .. }
-            | Event::Answer { node, .. }
+            | Event::Response { node, .. }
             | Event::Line(Opener::Link { node, .. }) => Some(*node),
             Event::Arrive {
                 conn, to_server, ..
@@ -376,13 +376,13 @@ impl World {
             Event::Remote { node, life } if self.lives(node, life) => self.run_remote(node),
             Event::Remote { .. } => {}
             Event::Line(opener) => self.line_due(opener),
-            Event::Answer {
+            Event::Response {
                 to,
                 reply,
                 node,
                 life,
-            } if self.lives(node, life) => self.late_answer(to, reply),
-            Event::Mail { .. } | Event::Waiters { .. } | Event::Answer { .. } => {}
+            } if self.lives(node, life) => self.send_deferred_response(to, reply),
+            Event::Mail { .. } | Event::Waiters { .. } | Event::Response { .. } => {}
             Event::Syn { conn } => self.syn(conn),
             Event::Unmuted { conn } => self.unmuted(conn),
             Event::Arrive {

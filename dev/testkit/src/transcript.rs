@@ -17,10 +17,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Runs `tests/transcripts/<file>` of the crate under test. `answer` receives each command without its `> ` and returns
+/// Runs `tests/transcripts/<file>` of the crate under test. `execute` receives each command without its `> ` and returns
 /// the output, one fact per line, or `""`. Panics if the output differs from the file.
-pub fn check(file: &str, answer: impl FnMut(&str) -> String) {
-    play(&transcripts().join(file), answer);
+pub fn check(file: &str, execute: impl FnMut(&str) -> String) {
+    play(&transcripts().join(file), execute);
 }
 
 /// Runs every file in `tests/transcripts/<folder>`, each with a new state machine. Panics if there is none.
@@ -41,10 +41,10 @@ fn transcripts() -> PathBuf {
     Path::new(&root).join("tests/transcripts")
 }
 
-fn play(file: &Path, answer: impl FnMut(&str) -> String) {
+fn play(file: &Path, execute: impl FnMut(&str) -> String) {
     let expected = fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
     let actual =
-        replay(&expected, answer).unwrap_or_else(|trouble| panic!("{}: {trouble}", file.display()));
+        replay(&expected, execute).unwrap_or_else(|trouble| panic!("{}: {trouble}", file.display()));
     if actual == expected {
         return;
     }
@@ -60,21 +60,21 @@ fn play(file: &Path, answer: impl FnMut(&str) -> String) {
 }
 
 /// The transcript with the actual output.
-fn replay(text: &str, mut answer: impl FnMut(&str) -> String) -> Result<String, String> {
+fn replay(text: &str, mut execute: impl FnMut(&str) -> String) -> Result<String, String> {
     let mut out = String::new();
     let mut said = 0;
     // Comments and blank lines between the output and the next command are preserved.
-    let mut in_answer = false;
+    let mut in_output = false;
     for line in text.lines() {
         if let Some(command) = line.strip_prefix('>') {
             said += 1;
             let _ = writeln!(out, "{line}");
-            write_answer(&mut out, &answer(command.trim()))?;
-            in_answer = true;
+            write_output(&mut out, &execute(command.trim()))?;
+            in_output = true;
         } else if line.is_empty() || line.starts_with('#') {
-            in_answer = false;
+            in_output = false;
             let _ = writeln!(out, "{line}");
-        } else if !in_answer {
+        } else if !in_output {
             return Err(format!("the output {line:?} follows no command"));
         }
     }
@@ -84,8 +84,8 @@ fn replay(text: &str, mut answer: impl FnMut(&str) -> String) -> Result<String, 
     }
 }
 
-fn write_answer(out: &mut String, answer: &str) -> Result<(), String> {
-    for line in answer.lines().filter(|line| !line.is_empty()) {
+fn write_output(out: &mut String, output: &str) -> Result<(), String> {
+    for line in output.lines().filter(|line| !line.is_empty()) {
         if line.starts_with(['>', '#']) {
             return Err(format!(
                 "an output line must not start with > or #: {line:?}"

@@ -49,7 +49,7 @@ fn compare(arguments: &[String]) -> Result<(), String> {
     let needed = &NEEDED[..if is_own { OWN_NEEDED } else { NEEDED.len() }];
     if let Some((program, _)) = needed
         .iter()
-        .find(|(program, flag)| !answers(program, flag))
+        .find(|(program, flag)| !is_installed(program, flag))
     {
         return Err(format!("bench needs {program} on the path"));
     }
@@ -73,7 +73,7 @@ fn beside(script: &str, arguments: &[String]) -> Result<(), String> {
     succeeded(script, status)
 }
 
-fn answers(program: &str, flag: &str) -> bool {
+fn is_installed(program: &str, flag: &str) -> bool {
     let output = Command::new(program).arg(flag).output();
     output.is_ok_and(|output| output.status.success())
 }

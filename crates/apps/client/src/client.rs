@@ -391,11 +391,11 @@ impl Client {
         made: ErrorCode,
         mut attempt: impl AsyncFnMut(&mut Client) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut answer_lost = false;
+        let mut response_lost = false;
         let attempt = async |client: &mut Client| match attempt(client).await {
-            Err(error) if answer_lost && error.code() == Some(made) => Ok(()),
+            Err(error) if response_lost && error.code() == Some(made) => Ok(()),
             result => {
-                answer_lost |= result.as_ref().is_err_and(Error::may_be_done);
+                response_lost |= result.as_ref().is_err_and(Error::may_be_done);
                 result
             }
         };
@@ -426,21 +426,21 @@ impl Client {
             allow_auto_topic_creation: auto_create,
             ..Default::default()
         };
-        let answer = self.connection(Target::Any).await?.call(&request).await?;
-        let nodes = answer.brokers.iter();
+        let response = self.connection(Target::Any).await?.call(&request).await?;
+        let nodes = response.brokers.iter();
         self.nodes = nodes
             .map(|b| (b.node_id, node(b.node_id, &b.host, b.port, &b.rack)))
             .collect();
-        self.controller = answer.controller_id;
+        self.controller = response.controller_id;
         if request.topics.is_none() {
             self.topics.clear();
         }
-        for topic in &answer.topics {
+        for topic in &response.topics {
             if let Some(name) = &topic.name {
                 self.topics.insert(name.detached(), view(topic));
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Like [`Client::metadata_once`], with retries. Per-topic errors are left in the response.
@@ -465,14 +465,14 @@ impl Client {
             include_fenced_brokers: include_fenced,
             ..Default::default()
         };
-        let answer = self.any().await?.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let nodes = answer.brokers.iter();
+        let response = self.any().await?.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        let nodes = response.brokers.iter();
         self.nodes = nodes
             .map(|b| (b.broker_id, node(b.broker_id, &b.host, b.port, &b.rack)))
             .collect();
-        self.controller = answer.controller_id;
-        Ok(answer)
+        self.controller = response.controller_id;
+        Ok(response)
     }
 
     /// Looks up the coordinator of a group. It does not retry.
@@ -497,8 +497,8 @@ impl Client {
         } else {
             request.key = key.clone();
         }
-        let answer = connection.call(&request).await?;
-        let (id, host, port) = match answer.coordinators.first() {
+        let response = connection.call(&request).await?;
+        let (id, host, port) = match response.coordinators.first() {
             Some(found) => {
                 Error::check(found.error_code, found.error_message.as_deref())?;
                 (found.node_id, &found.host, found.port)
@@ -507,8 +507,8 @@ impl Client {
                 return Err(Error::refused(ErrorCode::CoordinatorNotAvailable, None));
             }
             None => {
-                Error::check(answer.error_code, answer.error_message.as_deref())?;
-                (answer.node_id, &answer.host, answer.port)
+                Error::check(response.error_code, response.error_message.as_deref())?;
+                (response.node_id, &response.host, response.port)
             }
         };
         let found = node(id, host, port, &None);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Action, Answered, Closed, Link, LinkOptions, LoginWork, NotSent, Unanswered, Versions, call,
+    Action, RawResponse, Closed, Link, LinkOptions, LoginWork, NotSent, CallError, Versions, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -35,7 +35,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct State {
-    link: Link<oneshot::Sender<Answered>>,
+    link: Link<oneshot::Sender<RawResponse>>,
     logs_in: bool,
     /// Blocking authentication work that has not been handed to a thread yet.
     login_work: Option<LoginWork>,
@@ -70,9 +70,9 @@ impl Shared {
         while let Some(next) = state.link.poll(self.now()) {
             match next {
                 // The caller may have stopped waiting.
-                Action::Answer(waits, Ok(answered)) => drop(waits.send(answered)),
+                Action::Response(waits, Ok(response)) => drop(waits.send(response)),
                 // The caller looks up why the connection closed.
-                Action::Answer(_, Err(_)) | Action::Connect => {}
+                Action::Response(_, Err(_)) | Action::Connect => {}
                 Action::LogIn(work) => state.login_work = Some(work),
                 Action::Opened(versions) => {
                     let opened = state.opened.take();
@@ -109,13 +109,13 @@ impl Shared {
     fn end_with(&self, why: Error) {
         let mut state = self.lock();
         self.close(&mut state, why);
-        state.link.ended(Unanswered::Unreachable, self.now());
+        state.link.ended(CallError::Unreachable, self.now());
         self.carry_out(&mut state);
     }
 
     /// Closes the connection after a request timeout.
     fn fall_silent(&self, api: ApiKey, after: Duration) -> Error {
-        let error = Error::NoAnswer {
+        let error = Error::NoResponse {
             peer: self.peer.clone(),
             api: api.name(),
             after,
@@ -195,7 +195,7 @@ impl Connection {
         };
         security.ready().await?;
         let peer = format!("{named} {address}");
-        let (connecting, answering) = (config.connect_timeout, config.request_timeout);
+        let (connecting, request_timeout) = (config.connect_timeout, config.request_timeout);
         let stream = config.reach(address).await;
         let stream = stream.map_err(failed)?;
         stream.set_nodelay(true).ok();
@@ -235,15 +235,15 @@ impl Connection {
             .map(|renewals| tokio::spawn(renewals.clone().keep()));
         let tasks = tasks.into_iter().chain(keeper);
         shared.lock().tasks = tasks.map(|task| task.abort_handle()).collect();
-        match timeout(answering, opening).await {
+        match timeout(request_timeout, opening).await {
             Ok(Ok(versions)) => Ok(Connection {
                 shared,
-                request_timeout: answering,
+                request_timeout,
                 wake,
                 versions,
             }),
             Ok(Err(_)) => Err(shared.ended()),
-            Err(_) => Err(shared.fall_silent(ApiVersionsRequest::API_KEY, answering)),
+            Err(_) => Err(shared.fall_silent(ApiVersionsRequest::API_KEY, request_timeout)),
         }
     }
 
@@ -254,7 +254,7 @@ impl Connection {
 
     /// The peer's ApiVersions response.
     pub fn api_versions(&self) -> &ApiVersionsResponse {
-        &self.versions.answer
+        &self.versions.response
     }
 
     pub fn is_open(&self) -> bool {
@@ -302,7 +302,7 @@ impl Connection {
     }
 
     /// Sends a request that has no response (Produce with acks=0).
-    pub fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), Error> {
+    pub fn send_one_way<R: Request>(&self, request: &R) -> Result<(), Error> {
         self.put(request, i16::MAX, None).map(|_| ())
     }
 
@@ -312,11 +312,11 @@ impl Connection {
         &self,
         request: &R,
         version_max: i16,
-        answer: Option<oneshot::Sender<Answered>>,
+        waiter: Option<oneshot::Sender<RawResponse>>,
     ) -> Result<i16, Error> {
         let (never, now) = (Instant::NEVER, self.shared.now());
         let mut state = self.shared.lock();
-        let sent = state.link.send(request, version_max, never, answer, now);
+        let sent = state.link.send(request, version_max, never, waiter, now);
         drop(state);
         let what = match sent {
             Ok(version) => {
@@ -351,7 +351,7 @@ fn connected_link<W>(config: &ClientConfig, security: &Security, host: &str) -> 
 #[derive(Debug)]
 pub struct Pending<R> {
     shared: Arc<Shared>,
-    receiver: oneshot::Receiver<Answered>,
+    receiver: oneshot::Receiver<RawResponse>,
     version: i16,
     timeout: Duration,
     request: PhantomData<fn() -> R>,
@@ -371,8 +371,8 @@ impl<R: Request> Pending<R> {
     }
 
     pub async fn response(self) -> Result<R::Response, Error> {
-        let Answered { version, frame } = match timeout(self.timeout, self.receiver).await {
-            Ok(Ok(answered)) => answered,
+        let RawResponse { version, frame } = match timeout(self.timeout, self.receiver).await {
+            Ok(Ok(response)) => response,
             Ok(Err(_)) => return Err(self.shared.ended()),
             Err(_) => return Err(self.shared.fall_silent(R::API_KEY, self.timeout)),
         };

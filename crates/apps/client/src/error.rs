@@ -24,7 +24,7 @@ pub enum Error {
     /// Authentication failed.
     Login { peer: String, why: String },
     /// There was no response within `request.timeout.ms`.
-    NoAnswer {
+    NoResponse {
         peer: String,
         api: &'static str,
         after: Duration,
@@ -88,7 +88,7 @@ impl Error {
     /// Whether the server may have executed the request despite the error.
     pub fn may_be_done(&self) -> bool {
         match self {
-            Error::Disconnected { .. } | Error::NoAnswer { .. } => true,
+            Error::Disconnected { .. } | Error::NoResponse { .. } => true,
             Error::Refused { code, .. } => *code == ErrorCode::RequestTimedOut,
             _ => false,
         }
@@ -99,7 +99,7 @@ impl Error {
         match self {
             Error::Connect { .. }
             | Error::Disconnected { .. }
-            | Error::NoAnswer { .. }
+            | Error::NoResponse { .. }
             | Error::NotKnown(_) => true,
             // The throttle time may be hours, so retrying is left to the user.
             Error::Refused { code, .. } => {
@@ -143,7 +143,7 @@ impl fmt::Display for Error {
                 f,
                 "Authentication with the {peer} failed: {why}. Check sasl.mechanism and sasl.jaas.config"
             ),
-            Error::NoAnswer { peer, api, after } => {
+            Error::NoResponse { peer, api, after } => {
                 write!(
                     f,
                     "{peer} did not respond to {api} in {} ms",

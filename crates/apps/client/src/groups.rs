@@ -86,9 +86,9 @@ pub async fn list_all(client: &mut Client) -> Result<Vec<Listed>, Error> {
         let mut groups = BTreeSet::new();
         for broker in brokers {
             let connection = client.connection(Target::Node(broker)).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, None)?;
-            groups.extend(answer.groups.iter().map(|group| Listed {
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, None)?;
+            groups.extend(response.groups.iter().map(|group| Listed {
                 id: group.group_id.to_string(),
                 group_type: capitalised(&group.group_type),
                 protocol: group.protocol_type.to_string(),
@@ -158,12 +158,12 @@ async fn of_consumer_protocol(client: &mut Client, id: &str, node: &Node) -> Res
         group_ids: vec![Str::copy(id)],
         ..Default::default()
     };
-    let answer = client
+    let response = client
         .connection(Target::Node(node.id))
         .await?
         .call(&request)
         .await?;
-    let group = answer.groups.first().ok_or_else(|| missing(id))?;
+    let group = response.groups.first().ok_or_else(|| missing(id))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     Ok(Group {
         id: id.to_string(),
@@ -199,12 +199,12 @@ async fn classic(client: &mut Client, id: &str, node: &Node) -> Result<Group, Er
         groups: vec![Str::copy(id)],
         ..Default::default()
     };
-    let answer = client
+    let response = client
         .connection(Target::Node(node.id))
         .await?
         .call(&request)
         .await?;
-    let group = answer.groups.first().ok_or_else(|| missing(id))?;
+    let group = response.groups.first().ok_or_else(|| missing(id))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     let protocol = &group.protocol_type;
     if !protocol.is_empty() && *protocol != "consumer" {
@@ -273,9 +273,9 @@ pub async fn remove_members(client: &mut Client, id: &str, members: &[&str]) -> 
     };
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, None)?;
-        let mut members = answer.members.iter();
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, None)?;
+        let mut members = response.members.iter();
         members.try_for_each(|member| Error::check(member.error_code, None))
     };
     at_coordinator(client, id, "leaveGroup", call).await
@@ -313,8 +313,8 @@ pub async fn commit(
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
         // Version 10 has topic ids instead of names.
-        let answer = connection.send_capped(&request, 9)?.response().await?;
-        let mut parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = connection.send_capped(&request, 9)?.response().await?;
+        let mut parts = response.topics.iter().flat_map(|topic| &topic.partitions);
         parts.try_for_each(|part| Error::check(part.error_code, None))
     };
     at_coordinator(client, id, "alterConsumerGroupOffsets", call).await
@@ -344,10 +344,10 @@ pub async fn delete_offsets(
     };
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, None)?;
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, None)?;
         let mut results = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for part in &topic.partitions {
                 let tp = (topic.name.detached(), part.partition_index);
                 results.insert(tp, Error::check(part.error_code, None));
@@ -397,8 +397,8 @@ pub async fn delete(client: &mut Client, id: &str) -> Result<(), Error> {
     let delete = async |client: &mut Client| {
         let node = client.coordinator_once(&name).await?;
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        let result = answer.results.first().ok_or_else(|| missing(id))?;
+        let response = connection.call(&request).await?;
+        let result = response.results.first().ok_or_else(|| missing(id))?;
         Error::check(result.error_code, None)
     };
     let made = ErrorCode::GroupIdNotFound;
@@ -434,8 +434,8 @@ pub async fn committed_of(
         };
         let connection = client.connection(Target::Node(node)).await?;
         // Version 10 has topic ids instead of names.
-        let answer = connection.send_capped(&request, 9)?.response().await?;
-        for group in answer.groups.iter().filter(|group| group.error_code == 0) {
+        let response = connection.send_capped(&request, 9)?.response().await?;
+        for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let topics = group.topics.iter();
             let own = topics.flat_map(|topic| {
                 let partitions = topic.partitions.iter().filter(|p| p.committed_offset >= 0);
@@ -475,8 +475,8 @@ pub async fn lag_history(client: &mut Client, id: &str) -> Result<BTreeMap<i16, 
         ..Default::default()
     };
     let connection = client.connection(Target::Node(node.id)).await?;
-    let answer = connection.call(&request).await?;
-    let topics = answer.groups.iter().flat_map(|group| &group.topics);
+    let response = connection.call(&request).await?;
+    let topics = response.groups.iter().flat_map(|group| &group.topics);
     let mut history: BTreeMap<i16, Lag> = BTreeMap::new();
     for sample in topics.flat_map(|topic| &topic.lag_history) {
         let lag = history.entry(sample.minutes_ago).or_default();

@@ -12,7 +12,7 @@ use crate::{Address, ClientConfig, Error};
 pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error> {
     let ours = &config.security;
     let has_tls = if ours.has_tls() {
-        !answers(address, config, &Security::none()).await
+        !responds(address, config, &Security::none()).await
     } else {
         let stream = config.reach(address).await;
         speaks_tls(stream.ok()?, &address.host, config.connect_timeout).await
@@ -62,7 +62,7 @@ pub async fn mismatch(address: &Address, config: &ClientConfig) -> Option<Error>
     }
 }
 
-async fn answers(address: &Address, config: &ClientConfig, security: &Security) -> bool {
+async fn responds(address: &Address, config: &ClientConfig, security: &Security) -> bool {
     let opened = Connection::open_by(address, ("server", false), config, security).await;
     opened.is_ok()
 }
@@ -75,7 +75,7 @@ async fn mechanisms(address: &Address, config: &ClientConfig) -> Option<String> 
     let request = SaslHandshakeRequest {
         mechanism: "?".into(),
     };
-    let answer = connection.call(&request).await.ok()?;
+    let response = connection.call(&request).await.ok()?;
     let unknown = ErrorCode::UnsupportedSaslMechanism.code();
-    (answer.error_code == unknown).then(|| answer.mechanisms.join(", "))
+    (response.error_code == unknown).then(|| response.mechanisms.join(", "))
 }

@@ -24,12 +24,12 @@ pub async fn credentials(client: &mut Client, users: &[String]) -> Result<Vec<Cr
     let request = DescribeUserScramCredentialsRequest {
         users: Some(users.iter().map(name).collect()),
     };
-    let answer = client
+    let response = client
         .call("describeUserScramCredentials", Target::Controller, &request)
         .await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
+    Error::check(response.error_code, response.error_message.as_deref())?;
     let missing = ErrorCode::ResourceNotFound.code();
-    let found = answer
+    let found = response
         .results
         .iter()
         .filter(|result| result.error_code != missing);
@@ -79,10 +79,10 @@ pub async fn alter_credentials(
         }
     }));
     for request in requests {
-        let answer = client
+        let response = client
             .call("alterUserScramCredentials", Target::Controller, &request)
             .await?;
-        let mut results = answer.results.iter();
+        let mut results = response.results.iter();
         results.try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))?;
     }
     Ok(())
@@ -125,9 +125,9 @@ pub async fn alter_quotas(
         }],
         validate_only: false,
     };
-    let answer = client
+    let response = client
         .call("alterClientQuotas", Target::Controller, &request)
         .await?;
-    let mut entries = answer.entries.iter();
+    let mut entries = response.entries.iter();
     entries.try_for_each(|entry| Error::check(entry.error_code, entry.error_message.as_deref()))
 }

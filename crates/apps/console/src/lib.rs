@@ -107,8 +107,8 @@ impl Console {
             url += &format!("/login?{token}");
         }
         let site = Arc::new(Site::new(connector, sessions, proxies, port, schemas)?);
-        let answer = move |request| site.clone().answer(request);
-        let server = Server::start(socket, options, Arc::new(answer)).map_err(describe)?;
+        let handle = move |request| site.clone().handle(request);
+        let server = Server::start(socket, options, Arc::new(handle)).map_err(describe)?;
         Ok(Console {
             _server: server,
             url,

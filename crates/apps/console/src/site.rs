@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use maud::Markup;
-use milena_web::{Answer, Body, Pairs, Request, Response};
+use milena_web::{ResponseFuture, Body, Pairs, Request, Response};
 
 use crate::connector::Connector;
 use crate::pages::{self, PAGES, login};
@@ -62,7 +62,7 @@ impl Site {
         })
     }
 
-    pub fn answer(self: Arc<Site>, request: Request) -> Answer {
+    pub fn handle(self: Arc<Site>, request: Request) -> ResponseFuture {
         Box::pin(async move {
             let file = |kind, text: &'static str| {
                 Response::new(200, kind, text).with("cache-control", "private, max-age=600")
@@ -90,7 +90,7 @@ impl Site {
             session.forwarded(forwarding, self.schemas.clone())
         });
         match (request.path(), session) {
-            ("/login", _) => login::answer(self, request, browser).await,
+            ("/login", _) => login::handle(self, request, browser).await,
             (_, None) => login::ask(&request),
             ("/logout", Some(session)) => match self.form(&mut request, &session).await {
                 Ok(Some(_)) => self.log_out(&request),

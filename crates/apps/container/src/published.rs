@@ -44,8 +44,8 @@ mod tests {
             let count = stream.read(&mut asked).expect("a question");
             let body =
                 r#"{"NetworkSettings":{"Ports":{"9092/tcp":[{"HostIp":"","HostPort":"32768"}]}}}"#;
-            let answer = format!("HTTP/1.0 200 OK\r\n\r\n{body}");
-            stream.write_all(answer.as_bytes()).expect("it is sent");
+            let response = format!("HTTP/1.0 200 OK\r\n\r\n{body}");
+            stream.write_all(response.as_bytes()).expect("it is sent");
             drop(stream);
             // The second one is not answered.
             let silent = listener.accept();

@@ -138,8 +138,8 @@ async fn unregister_broker(client: &mut Client, broker_id: i32) -> Result<(), Er
     let request = UnregisterBrokerRequest { broker_id };
     let unregister = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
     };
     let made = ErrorCode::BrokerIdNotRegistered;
     client.change("unregisterBroker", made, unregister).await
@@ -152,8 +152,8 @@ pub(crate) async fn unregister_controller(
     let request = UnregisterControllerRequest { controller_id };
     let unregister = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
     };
     let made = ErrorCode::ControllerIdNotRegistered;
     let call = "unregisterController";

@@ -220,11 +220,11 @@ impl Work {
                     hmac,
                     renew_period_ms,
                 };
-                let answer = client
+                let response = client
                     .call("renewDelegationToken", Target::Controller, &request)
                     .await?;
-                check_code(answer.error_code)?;
-                tell_expiry("renew", answer.expiry_timestamp_ms);
+                check_code(response.error_code)?;
+                tell_expiry("renew", response.expiry_timestamp_ms);
                 Ok(())
             }
             Work::Expire {
@@ -235,11 +235,11 @@ impl Work {
                     hmac,
                     expiry_time_period_ms,
                 };
-                let answer = client
+                let response = client
                     .call("expireDelegationToken", Target::Controller, &request)
                     .await?;
-                check_code(answer.error_code)?;
-                tell_expiry("expire", answer.expiry_timestamp_ms);
+                check_code(response.error_code)?;
+                tell_expiry("expire", response.expiry_timestamp_ms);
                 Ok(())
             }
             Work::Describe { owners } => describe(&mut client, &owners).await,
@@ -347,15 +347,15 @@ async fn describe(client: &mut Client, owners: &[String]) -> Result<(), Error> {
     };
     let owners = (!owners.is_empty()).then(|| owners.iter().map(owner).collect());
     let request = DescribeDelegationTokenRequest { owners };
-    let answer = client
+    let response = client
         .call("describeDelegationToken", Target::Any, &request)
         .await?;
-    check_code(answer.error_code)?;
+    check_code(response.error_code)?;
     out(format_args!(
         "Total number of tokens : {}",
-        answer.tokens.len()
+        response.tokens.len()
     ));
-    show(&answer.tokens);
+    show(&response.tokens);
     Ok(())
 }
 

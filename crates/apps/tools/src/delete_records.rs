@@ -195,8 +195,8 @@ async fn try_delete(
             timeout_ms: client.config().request_timeout.as_millis() as i32,
         };
         let connection = client.connection(Target::Node(leader)).await?;
-        let answer = connection.call(&request).await?;
-        for topic in &answer.topics {
+        let response = connection.call(&request).await?;
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 let tp = (topic.name.detached(), partition.partition_index);
                 match Error::check(partition.error_code, None) {

@@ -190,9 +190,9 @@ async fn find(
     time: i64,
     internal: bool,
 ) -> Result<offsets::ListedOffsets, Error> {
-    let answer = client.metadata("listTopics", None).await?;
+    let response = client.metadata("listTopics", None).await?;
     let mut asked: BTreeMap<TopicPartition, i64> = BTreeMap::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let Some(name) = &topic.name else { continue };
         if !internal && (topic.is_internal || is_internal(name)) {
             continue;

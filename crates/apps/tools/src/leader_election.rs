@@ -141,15 +141,15 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let servers = options.value("bootstrap-server")?.unwrap_or_default();
     properties.insert("bootstrap.servers".into(), servers.into());
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
-    let answer = crate::progress::run(elect(client, number, partitions.as_ref()));
-    let answer = answer.map_err(|error| said(&error))?;
-    report(&answer, name)
+    let response = crate::progress::run(elect(client, number, partitions.as_ref()));
+    let response = response.map_err(|error| said(&error))?;
+    report(&response, name)
 }
 
 fn said(error: &Error) -> Stop {
     let text = match error.code() {
         Some(ErrorCode::ClusterAuthorizationFailed) => "Not authorized to perform leader election",
-        _ if matches!(error, Error::TimedOut { .. } | Error::NoAnswer { .. }) => LOGGER_TIMEOUT,
+        _ if matches!(error, Error::TimedOut { .. } | Error::NoResponse { .. }) => LOGGER_TIMEOUT,
         _ => "Error while making request",
     };
     Stop::Message(format!(
@@ -228,17 +228,17 @@ async fn elect(
     client
         .retry("electLeaders", async |client: &mut Client| {
             let connection = client.connection(Target::Controller).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, None)?;
-            Ok(answer)
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, None)?;
+            Ok(response)
         })
         .await
 }
 
-fn report(answer: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {
+fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {
     let not_needed = ErrorCode::ElectionNotNeeded.code();
     let (mut elected, mut valid, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    for topic in &answer.replica_election_results {
+    for topic in &response.replica_election_results {
         for result in &topic.partition_result {
             let partition = format!("{}-{}", topic.topic, result.partition_id);
             match result.error_code {

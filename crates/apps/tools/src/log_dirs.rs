@@ -115,9 +115,9 @@ async fn describe(
     for broker in &asked {
         let call = client.retry("describeLogDirs", async |client: &mut Client| {
             let connection = client.connection(Target::Node(*broker)).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, None)?;
-            Ok(answer.results)
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, None)?;
+            Ok(response.results)
         });
         found.insert(*broker, call.await.map_err(shown)?);
     }

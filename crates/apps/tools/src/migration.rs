@@ -65,9 +65,9 @@ async fn raise(client: &mut Client, name: &'static str) -> Result<(), Error> {
     loop {
         let done = client.retry("updateFeatures", async |client: &mut Client| {
             let connection = client.connection(Target::Controller).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, answer.error_message.as_deref())?;
-            let mut results = answer.results.iter();
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            let mut results = response.results.iter();
             results.try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))
         });
         match done.await {

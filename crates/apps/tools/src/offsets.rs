@@ -146,9 +146,9 @@ async fn ask_one(
         topics,
         timeout_ms: client.config().request_timeout.as_millis() as i32,
     };
-    let answer = connection.call(&request).await?;
+    let response = connection.call(&request).await?;
     let mut later = None;
-    for topic in &answer.topics {
+    for topic in &response.topics {
         for partition in &topic.partitions {
             let tp = (topic.name.detached(), partition.partition_index);
             match Error::check(partition.error_code, None) {

@@ -247,15 +247,15 @@ fn describe(recovery: &Recovery) {
 }
 
 fn confirm(options: &Options, cluster_id: &str) -> Result<(), String> {
-    let mut answer = String::new();
+    let mut input = String::new();
     if let Some(given) = options.value("confirm")? {
-        answer.push_str(given);
+        input.push_str(given);
     } else if std::io::stdin().is_terminal() {
         out("\nType the cluster id to continue: ");
-        let read = std::io::stdin().read_line(&mut answer);
+        let read = std::io::stdin().read_line(&mut input);
         read.map_err(|error| error.to_string())?;
     }
-    if answer.trim() == cluster_id {
+    if input.trim() == cluster_id {
         return Ok(());
     }
     Err(format!(

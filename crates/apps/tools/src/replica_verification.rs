@@ -145,9 +145,9 @@ async fn replicas(
     client: &mut Client,
     filter: &NameFilter,
 ) -> Result<BTreeMap<TopicPartition, BTreeSet<i32>>, Error> {
-    let answer = client.metadata("listTopics", None).await?;
+    let response = client.metadata("listTopics", None).await?;
     let mut replicas = BTreeMap::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let Some(name) = topic.name.as_ref().filter(|name| filter.takes(name)) else {
             continue;
         };
@@ -168,12 +168,12 @@ struct BatchDigest {
 
 /// The response of a replica: its high watermark (−1: none), and the batches from the offset on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Answer {
+struct ReplicaData {
     high_watermark: i64,
     batches: Vec<BatchDigest>,
 }
 
-type Read = BTreeMap<TopicPartition, BTreeMap<i32, Answer>>;
+type Read = BTreeMap<TopicPartition, BTreeMap<i32, ReplicaData>>;
 
 /// Fetches from all brokers concurrently. A broker that does not respond has no batches.
 async fn read(
@@ -204,7 +204,7 @@ async fn read(
     let mut read = Read::new();
     for (broker, sent) in pending {
         match sent.response().await {
-            Ok(answer) => take(client, broker, answer, &mut read),
+            Ok(response) => take(client, broker, response, &mut read),
             Err(error) => connect::warn(&error),
         }
     }
@@ -252,8 +252,8 @@ fn request(
     request
 }
 
-fn take(client: &Client, broker: i32, answer: FetchResponse, read: &mut Read) {
-    for topic in answer.responses {
+fn take(client: &Client, broker: i32, response: FetchResponse, read: &mut Read) {
+    for topic in response.responses {
         let name = if topic.topic.is_empty() {
             client.name_of_topic(topic.topic_id).cloned()
         } else {
@@ -271,12 +271,12 @@ fn take(client: &Client, broker: i32, answer: FetchResponse, read: &mut Read) {
                 last_offset: batch.header().last_offset().0,
                 checksum: batch.header().crc(),
             });
-            let answer = Answer {
+            let response = ReplicaData {
                 high_watermark: partition.high_watermark,
                 batches: held.collect(),
             };
             let tp = (name.clone(), partition.partition_index);
-            read.entry(tp).or_default().insert(broker, answer);
+            read.entry(tp).or_default().insert(broker, response);
         }
     }
 }
@@ -291,10 +291,10 @@ fn compare(
     let mut largest = (-1, String::new());
     for (tp, brokers) in replicas {
         let none = BTreeMap::new();
-        let answers = read.get(tp).unwrap_or(&none);
+        let by_replica = read.get(tp).unwrap_or(&none);
         let offset = at.get_mut(tp).expect("each partition has an offset");
-        if brokers.iter().all(|broker| answers.contains_key(broker)) {
-            let (next, complaints) = agree(answers);
+        if brokers.iter().all(|broker| by_replica.contains_key(broker)) {
+            let (next, complaints) = agree(by_replica);
             *offset = next.unwrap_or(*offset);
             for complaint in &complaints {
                 say_line(&format!("partition {}-{}{}", tp.0, tp.1, complaint.text()));
@@ -306,7 +306,7 @@ fn compare(
                 return Err(Stop::Status(1));
             }
         }
-        let end = answers.values().map(|answer| answer.high_watermark).max();
+        let end = by_replica.values().map(|data| data.high_watermark).max();
         let lag = end.unwrap_or(-1) - *offset;
         if lag > largest.0 {
             let text = format!(
@@ -340,14 +340,14 @@ impl Complaint {
 }
 
 /// The offset after the last batch that all replicas have below their high watermark, and the differences up to it.
-fn agree(answers: &BTreeMap<i32, Answer>) -> (Option<i64>, Vec<Complaint>) {
+fn agree(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Complaint>) {
     let (mut next, mut complaints) = (None, Vec::new());
     for index in 0.. {
-        let at = |(broker, answer): (&i32, &Answer)| {
-            let batch = answer.batches.get(index)?;
-            (batch.last_offset < answer.high_watermark).then_some((*broker, *batch))
+        let at = |(broker, data): (&i32, &ReplicaData)| {
+            let batch = data.batches.get(index)?;
+            (batch.last_offset < data.high_watermark).then_some((*broker, *batch))
         };
-        let Some(held) = answers.iter().map(at).collect::<Option<Vec<_>>>() else {
+        let Some(held) = by_replica.iter().map(at).collect::<Option<Vec<_>>>() else {
             break;
         };
         let Some(((first, ours), others)) = held.split_first() else {
@@ -373,12 +373,12 @@ fn agree(answers: &BTreeMap<i32, Answer>) -> (Option<i64>, Vec<Complaint>) {
 mod tests {
     use super::*;
 
-    fn answer(high_watermark: i64, batches: &[(i64, u32)]) -> Answer {
+    fn replica_data(high_watermark: i64, batches: &[(i64, u32)]) -> ReplicaData {
         let held = |&(last_offset, checksum): &(i64, u32)| BatchDigest {
             last_offset,
             checksum,
         };
-        Answer {
+        ReplicaData {
             high_watermark,
             batches: batches.iter().map(held).collect(),
         }
@@ -386,25 +386,25 @@ mod tests {
 
     #[test]
     fn replicas_are_compared_up_to_their_common_offset() {
-        let one = answer(10, &[(3, 7), (6, 8), (9, 9)]);
-        let behind = answer(7, &[(3, 7), (6, 8), (9, 9)]);
+        let one = replica_data(10, &[(3, 7), (6, 8), (9, 9)]);
+        let behind = replica_data(7, &[(3, 7), (6, 8), (9, 9)]);
         let both = BTreeMap::from([(1, one.clone()), (2, behind)]);
         assert_eq!(agree(&both), (Some(7), vec![]));
-        let empty = BTreeMap::from([(1, one), (2, answer(10, &[]))]);
+        let empty = BTreeMap::from([(1, one), (2, replica_data(10, &[]))]);
         assert_eq!(agree(&empty), (None, vec![]));
     }
 
     #[test]
     fn differences_are_reported() {
-        let one = answer(10, &[(3, 7), (6, 8)]);
-        let changed = BTreeMap::from([(1, one.clone()), (2, answer(10, &[(3, 1), (6, 8)]))]);
+        let one = replica_data(10, &[(3, 7), (6, 8)]);
+        let changed = BTreeMap::from([(1, one.clone()), (2, replica_data(10, &[(3, 1), (6, 8)]))]);
         let (next, complaints) = agree(&changed);
         assert_eq!(next, Some(7));
         assert_eq!(
             complaints[0].text(),
             " has unmatched checksum at offset 3; replica 1's checksum 7; replica 2's checksum 1"
         );
-        let moved = BTreeMap::from([(1, one), (2, answer(10, &[(3, 7), (5, 8)]))]);
+        let moved = BTreeMap::from([(1, one), (2, replica_data(10, &[(3, 7), (5, 8)]))]);
         let (next, complaints) = agree(&moved);
         assert_eq!(next, Some(4));
         assert_eq!(

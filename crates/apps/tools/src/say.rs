@@ -186,7 +186,7 @@ pub fn timestamp(millis: i64) -> String {
 pub fn with_exception(error: &Error) -> String {
     let class = match error {
         Error::Refused { code, .. } => exception(*code),
-        Error::TimedOut { .. } | Error::NoAnswer { .. } => {
+        Error::TimedOut { .. } | Error::NoResponse { .. } => {
             "org.apache.kafka.common.errors.TimeoutException".into()
         }
         Error::Tls { .. } => "org.apache.kafka.common.errors.SslAuthenticationException".into(),

@@ -160,8 +160,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let groups = collect::list_all(&mut client).await.map_err(refused)?;
         let groups: Vec<String> = groups.into_iter().map(|group| group.id).collect();
         ensure_no_members(&mut client, group, options.has("force")).await?;
-        let answer = client.metadata("listTopics", None).await.map_err(refused)?;
-        let names = answer.topics.iter().filter_map(|topic| topic.name.as_ref());
+        let response = client.metadata("listTopics", None).await.map_err(refused)?;
+        let names = response.topics.iter().filter_map(|topic| topic.name.as_ref());
         let there: BTreeSet<Str> = names.map(Str::detached).collect();
         if options.has("dry-run") {
             out(

@@ -131,7 +131,7 @@ fn command_lines() {
 #[test]
 fn offset_resets() {
     let told =
-        |answer: Result<String, String>| answer.unwrap_or_else(|why| format!("refused: {why}"));
+        |result: Result<String, String>| result.unwrap_or_else(|why| format!("refused: {why}"));
     let plans = |text: &str, single: Option<&str>| {
         reset_offsets::csv::parse(&text.replace("\\n", "\n"), single)
     };

@@ -78,11 +78,11 @@ impl Controller {
                 error_message,
             });
         }
-        let answer = CreateAclsResponse {
+        let response = CreateAclsResponse {
             results,
             ..CreateAclsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 
     fn acl(&mut self, creation: &AclCreation) -> AccessControlEntryRecord {
@@ -119,11 +119,11 @@ impl Controller {
         for id in search.found {
             records.push(RemoveAccessControlEntryRecord { id }, 0);
         }
-        let answer = DeleteAclsResponse {
+        let response = DeleteAclsResponse {
             filter_results: results,
             ..DeleteAclsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 }
 

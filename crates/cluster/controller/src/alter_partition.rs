@@ -17,7 +17,7 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Result<Decision, Refusal> {
         if request.topics.is_empty() {
-            return Ok(Decision::answer(AlterPartitionResponse::default()));
+            return Ok(Decision::response(AlterPartitionResponse::default()));
         }
         self.check_broker_epoch(request.broker_id, request.broker_epoch)?;
         let mut records = RecordList::default();
@@ -39,11 +39,11 @@ impl Controller {
                 partitions,
             });
         }
-        let answer = AlterPartitionResponse {
+        let response = AlterPartitionResponse {
             topics,
             ..AlterPartitionResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer))
+        Ok(Decision::records(records).with_response(response))
     }
 
     fn alter_isr(
@@ -69,7 +69,7 @@ impl Controller {
             change.recovery = recovery;
         });
         let Some((record, version)) = change else {
-            return Ok(answer(asked.partition_index, partition));
+            return Ok(partition_response(asked.partition_index, partition));
         };
         let after = partition
             .merge(&record)
@@ -79,7 +79,7 @@ impl Controller {
         if new_leader {
             return Err(ErrorCode::NewLeaderElected);
         }
-        Ok(answer(asked.partition_index, &after))
+        Ok(partition_response(asked.partition_index, &after))
     }
 
     /// Validates the change. If the leader has later epochs than this controller, it should retry on another
@@ -153,7 +153,7 @@ fn is_isr_of(replicas: &[i32], isr: &[i32]) -> bool {
     distinct && sorted.iter().all(|r| *r >= 0 && replicas.contains(r))
 }
 
-fn answer(partition_index: i32, partition: &Partition) -> PartitionData {
+fn partition_response(partition_index: i32, partition: &Partition) -> PartitionData {
     PartitionData {
         partition_index,
         error_code: ErrorCode::None.code(),

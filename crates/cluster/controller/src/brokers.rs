@@ -63,13 +63,13 @@ impl Controller {
             self.clean_up_after(request.broker_id, clean, &mut records);
             record.broker_epoch = self.state.next_offset.0;
         }
-        let answer = BrokerRegistrationResponse {
+        let response = BrokerRegistrationResponse {
             broker_epoch: record.broker_epoch,
             ..BrokerRegistrationResponse::default()
         };
         let version = self.state.image.metadata_version();
         records.push(record, version.register_broker_record_version());
-        Ok(Decision::records(records).with_answer(answer))
+        Ok(Decision::records(records).with_response(response))
     }
 
     fn check_registration(
@@ -285,13 +285,13 @@ impl Controller {
         if next == BrokerState::ControlledShutdown {
             self.leaving = Some(broker);
         }
-        let answer = BrokerHeartbeatResponse {
+        let response = BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= registered_at,
             is_fenced: next.is_fenced(),
             should_shut_down: next == BrokerState::ShutdownNow,
             ..BrokerHeartbeatResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer))
+        Ok(Decision::records(records).with_response(response))
     }
 
     fn move_broker(&self, broker: i32, epoch: i64, next: BrokerState, records: &mut RecordList) {
@@ -363,7 +363,7 @@ impl Controller {
             broker_epoch: broker.epoch,
         };
         records.push(record, 0);
-        Ok(Decision::records(records).with_answer(UnregisterBrokerResponse::default()))
+        Ok(Decision::records(records).with_response(UnregisterBrokerResponse::default()))
     }
 }
 

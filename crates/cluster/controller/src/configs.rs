@@ -81,11 +81,11 @@ impl Controller {
                     resource_name,
                 }
             });
-        let answer = IncrementalAlterConfigsResponse {
+        let response = IncrementalAlterConfigsResponse {
             responses: responses.collect(),
             ..IncrementalAlterConfigsResponse::default()
         };
-        Decision::records(records).with_answer(answer).atomic()
+        Decision::records(records).with_response(response).atomic()
     }
 
     /// Legacy AlterConfigs: keys that are missing from the request are deleted, except [`STORE_GUARDS`].
@@ -129,11 +129,11 @@ impl Controller {
                     resource_name,
                 }
             });
-        let answer = AlterConfigsResponse {
+        let response = AlterConfigsResponse {
             responses: responses.collect(),
             ..AlterConfigsResponse::default()
         };
-        Decision::records(records).with_answer(answer).atomic()
+        Decision::records(records).with_response(response).atomic()
     }
 
     /// Alters each resource independently; `changes` returns its new values. A duplicate resource gets one error.

@@ -253,7 +253,7 @@ impl Controller {
             R::AssignReplicasToDirs(r) => self.assign_replicas_to_dirs(r),
             R::CreateAcls(r) => self.create_acls(r),
             R::DeleteAcls(r) => self.delete_acls(r),
-            R::CreateDelegationToken(r) => Ok(self.answer_token(r, ctx, now.wall)),
+            R::CreateDelegationToken(r) => Ok(self.handle_create_token(r, ctx, now.wall)),
             R::RenewDelegationToken(r) => self.renew_token(r, ctx, now.wall),
             R::ExpireDelegationToken(r) => self.expire_token(r, ctx, now.wall),
         }

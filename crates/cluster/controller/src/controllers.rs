@@ -41,8 +41,8 @@ impl Controller {
         };
         let mut records = RecordList::default();
         records.push(record, 0);
-        let answer = ControllerRegistrationResponse::default();
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        let response = ControllerRegistrationResponse::default();
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 
     pub(crate) fn unregister_controller(
@@ -73,7 +73,7 @@ impl Controller {
         }
         let mut records = RecordList::default();
         records.push(UnregisterControllerRecord { controller_id }, 0);
-        let answer = UnregisterControllerResponse::default();
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        let response = UnregisterControllerResponse::default();
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 }

@@ -45,11 +45,11 @@ impl Controller {
         if request.validate_only {
             records = RecordList::default();
         }
-        let answer = CreatePartitionsResponse {
+        let response = CreatePartitionsResponse {
             results,
             ..CreatePartitionsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 
     fn check_added_count(&self, topics: &[&CreatePartitionsTopic]) -> Result<(), Refusal> {

@@ -53,11 +53,11 @@ impl Controller {
         if request.validate_only {
             records = RecordList::default();
         }
-        let answer = CreateTopicsResponse {
+        let response = CreateTopicsResponse {
             topics: results,
             ..CreateTopicsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 
     fn default_partitions(&self) -> i32 {

@@ -3,7 +3,7 @@
 use milena_metadata::VersionedRecord;
 use milena_protocol::MetadataRecord;
 
-use crate::ControllerAnswer;
+use crate::ControllerResponse;
 
 /// The largest number of records in an atomic batch, and in one client request.
 pub const RECORDS_PER_BATCH_MAX: usize = 10_000;
@@ -13,7 +13,7 @@ pub const RECORDS_PER_BATCH_MAX: usize = 10_000;
 pub struct Decision {
     pub records: Vec<VersionedRecord>,
     /// `None` if there was no request, as for timers.
-    pub answer: Option<ControllerAnswer>,
+    pub response: Option<ControllerResponse>,
     /// Whether all records have to be in one batch. Otherwise they may be split at [`RECORDS_PER_BATCH_MAX`].
     pub atomic: bool,
     /// Whether the quorum has to raise `kraft.version` to 1 before the records.
@@ -21,9 +21,9 @@ pub struct Decision {
 }
 
 impl Decision {
-    pub(crate) fn answer(answer: impl Into<ControllerAnswer>) -> Decision {
+    pub(crate) fn response(response: impl Into<ControllerResponse>) -> Decision {
         Decision {
-            answer: Some(answer.into()),
+            response: Some(response.into()),
             ..Decision::default()
         }
     }
@@ -35,8 +35,8 @@ impl Decision {
         }
     }
 
-    pub(crate) fn with_answer(mut self, answer: impl Into<ControllerAnswer>) -> Decision {
-        self.answer = Some(answer.into());
+    pub(crate) fn with_response(mut self, response: impl Into<ControllerResponse>) -> Decision {
+        self.response = Some(response.into());
         self
     }
 

@@ -106,11 +106,11 @@ impl Controller {
                 error_message: None,
             });
         }
-        let answer = DeleteTopicsResponse {
+        let response = DeleteTopicsResponse {
             responses: asked.results,
             ..DeleteTopicsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer).atomic())
+        Ok(Decision::records(records).with_response(response).atomic())
     }
 
     /// The topics that exist. The others get an error.

@@ -77,15 +77,15 @@ impl Controller {
         let mut offline = BTreeSet::new();
         let mut directories = Vec::new();
         for asked in &request.directories {
-            let answer = self.assign_directory(broker, asked, &mut offline, &mut records);
-            directories.push(answer);
+            let response = self.assign_directory(broker, asked, &mut offline, &mut records);
+            directories.push(response);
         }
         self.update_leaders(removed(broker), offline, &mut records);
-        let answer = AssignReplicasToDirsResponse {
+        let response = AssignReplicasToDirsResponse {
             directories,
             ..AssignReplicasToDirsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer))
+        Ok(Decision::records(records).with_response(response))
     }
 
     /// Assigns replicas to a directory. If it is not online, they also lose their leadership, and are added to

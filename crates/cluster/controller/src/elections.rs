@@ -131,11 +131,11 @@ impl Controller {
                 }
             }
         }
-        let answer = ElectLeadersResponse {
+        let response = ElectLeadersResponse {
             replica_election_results: results,
             ..ElectLeadersResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer))
+        Ok(Decision::records(records).with_response(response))
     }
 
     fn elect_leader(

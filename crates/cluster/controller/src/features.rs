@@ -27,7 +27,7 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Decision {
         match self.feature_records(request) {
-            Err(refusal) => Decision::answer(UpdateFeaturesResponse {
+            Err(refusal) => Decision::response(UpdateFeaturesResponse {
                 error_code: refusal.code.code(),
                 error_message: Some(Str::from(format!(
                     "The update failed for all features since the following feature had an error: {}",
@@ -42,7 +42,7 @@ impl Controller {
                     error_code: ErrorCode::None.code(),
                     error_message: Some(Str::from_static("NONE")),
                 });
-                let answer = UpdateFeaturesResponse {
+                let response = UpdateFeaturesResponse {
                     error_message: None,
                     results: results.collect(),
                     ..UpdateFeaturesResponse::default()
@@ -52,7 +52,7 @@ impl Controller {
                 } else {
                     records
                 };
-                let mut decision = Decision::records(made).with_answer(answer).atomic();
+                let mut decision = Decision::records(made).with_response(response).atomic();
                 let mut updates = request.feature_updates.iter();
                 decision.raises_kraft_version = !request.validate_only
                     && updates.any(|u| {

@@ -46,4 +46,4 @@ pub use controller::{Controller, Options};
 pub use decision::{Decision, RECORDS_PER_BATCH_MAX};
 pub use log_lines::{LogLine, named_of};
 pub use refusal::Refusal;
-pub use request::{ControllerAnswer, ControllerRequest, RequestContext};
+pub use request::{ControllerResponse, ControllerRequest, RequestContext};

@@ -25,11 +25,11 @@ impl Controller {
         };
         let mut records = RecordList::default();
         records.push(record, 0);
-        let answer = AllocateProducerIdsResponse {
+        let response = AllocateProducerIdsResponse {
             producer_id_start: first,
             producer_id_len: BLOCK_SIZE,
             ..AllocateProducerIdsResponse::default()
         };
-        Ok(Decision::records(records).with_answer(answer))
+        Ok(Decision::records(records).with_response(response))
     }
 }

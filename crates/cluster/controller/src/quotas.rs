@@ -154,11 +154,11 @@ impl Controller {
         if request.validate_only {
             records = RecordList::default();
         }
-        let answer = AlterClientQuotasResponse {
+        let response = AlterClientQuotasResponse {
             entries: results.iter().map(|(e, result)| entry(e, result)).collect(),
             ..AlterClientQuotasResponse::default()
         };
-        Decision::records(records).with_answer(answer).atomic()
+        Decision::records(records).with_response(response).atomic()
     }
 
     /// The records for all values that change.

@@ -84,13 +84,13 @@ impl Controller {
                 partitions,
             });
         }
-        let answer = AlterPartitionReassignmentsResponse {
+        let response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: allow_change,
             error_message: None,
             responses,
             ..AlterPartitionReassignmentsResponse::default()
         };
-        Decision::records(records).with_answer(answer).atomic()
+        Decision::records(records).with_response(response).atomic()
     }
 
     fn alter_reassignment(
@@ -241,7 +241,7 @@ impl Controller {
                 removing_replicas: p.removing_replicas.clone(),
             });
         }
-        Decision::answer(ListPartitionReassignmentsResponse {
+        Decision::response(ListPartitionReassignmentsResponse {
             error_message: None,
             topics,
             ..ListPartitionReassignmentsResponse::default()

@@ -22,13 +22,13 @@ use milena_protocol::{
 };
 
 use crate::refusal::default_text;
-use crate::{ControllerAnswer, ControllerRequest, Decision, Refusal, acls, quotas, scram, tokens};
+use crate::{ControllerResponse, ControllerRequest, Decision, Refusal, acls, quotas, scram, tokens};
 
 /// A response with the error in every error field. `version` is the request version.
 pub(crate) fn all(request: &ControllerRequest, refusal: &Refusal, version: i16) -> Decision {
     use ControllerRequest as R;
     let (code, text) = (refusal.code.code(), refusal.message.clone());
-    let answer: ControllerAnswer = match request {
+    let response: ControllerResponse = match request {
         R::CreateTopics(r) => r.refused(code, text).into(),
         R::DeleteTopics(r) => delete_topics(r, code, version).into(),
         R::CreatePartitions(r) => r.refused(code, text).into(),
@@ -36,11 +36,11 @@ pub(crate) fn all(request: &ControllerRequest, refusal: &Refusal, version: i16) 
         R::AlterPartitionReassignments(r) => r.refused(code, text).into(),
         R::ListPartitionReassignments(r) => r.refused(code, text).into(),
         R::ElectLeaders(r) => {
-            let mut answer = r.refused(code, text);
+            let mut response = r.refused(code, text);
             if version == 0 {
-                answer.error_code = 0; // This response has no error field.
+                response.error_code = 0; // This response has no error field.
             }
-            answer.into()
+            response.into()
         }
         R::IncrementalAlterConfigs(r) => r.refused(code, text).into(),
         R::AlterConfigs(r) => r.refused(code, text).into(),
@@ -63,7 +63,7 @@ pub(crate) fn all(request: &ControllerRequest, refusal: &Refusal, version: i16) 
         R::RenewDelegationToken(r) => r.refused(code, text).into(),
         R::ExpireDelegationToken(r) => r.refused(code, text).into(),
     };
-    Decision::answer(answer)
+    Decision::response(response)
 }
 
 trait RefuseAll: Request {

@@ -34,7 +34,7 @@ macro_rules! requests {
 
         /// The response to the request of the same name. The throttle time is not set yet.
         #[derive(Clone, Debug, PartialEq)]
-        pub enum ControllerAnswer { $($variant($response),)* }
+        pub enum ControllerResponse { $($variant($response),)* }
 
         impl ControllerRequest {
             pub fn api_key(&self) -> ApiKey {
@@ -47,27 +47,27 @@ macro_rules! requests {
             }
         }
 
-        impl ControllerAnswer {
+        impl ControllerResponse {
             pub fn api_key(&self) -> ApiKey {
-                match self { $(ControllerAnswer::$variant(_) => $request::API_KEY,)* }
+                match self { $(ControllerResponse::$variant(_) => $request::API_KEY,)* }
             }
 
             /// The response itself.
             pub fn body(&mut self) -> &mut dyn Any {
-                match self { $(ControllerAnswer::$variant(answer) => answer,)* }
+                match self { $(ControllerResponse::$variant(response) => response,)* }
             }
 
             /// As [`Message::set_throttle_time_ms`].
             pub fn set_throttle_time_ms(&mut self, ms: i32) {
-                match self { $(ControllerAnswer::$variant(answer) => answer.set_throttle_time_ms(ms),)* }
+                match self { $(ControllerResponse::$variant(response) => response.set_throttle_time_ms(ms),)* }
             }
 
             /// The throttle time from the controller mutation quota.
             pub fn throttle_time_ms(&self) -> i32 {
                 match self {
-                    ControllerAnswer::CreateTopics(answer) => answer.throttle_time_ms,
-                    ControllerAnswer::DeleteTopics(answer) => answer.throttle_time_ms,
-                    ControllerAnswer::CreatePartitions(answer) => answer.throttle_time_ms,
+                    ControllerResponse::CreateTopics(response) => response.throttle_time_ms,
+                    ControllerResponse::DeleteTopics(response) => response.throttle_time_ms,
+                    ControllerResponse::CreatePartitions(response) => response.throttle_time_ms,
                     _ => 0,
                 }
             }
@@ -77,7 +77,7 @@ macro_rules! requests {
                 api: ApiKey,
                 body: Bytes,
                 version: i16,
-            ) -> Result<Option<ControllerAnswer>, DecodeError> {
+            ) -> Result<Option<ControllerResponse>, DecodeError> {
                 Ok(Some(match api {
                     $(ApiKey::$variant => $response::from_bytes(body, version)?.into(),)*
                     _ => return Ok(None),
@@ -86,7 +86,7 @@ macro_rules! requests {
 
             /// Writes the body of the response.
             pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
-                match self { $(ControllerAnswer::$variant(answer) => answer.encode(w, version),)* }
+                match self { $(ControllerResponse::$variant(response) => response.encode(w, version),)* }
             }
         }
 
@@ -97,18 +97,18 @@ macro_rules! requests {
                 }
             }
 
-            impl From<$response> for ControllerAnswer {
-                fn from(response: $response) -> ControllerAnswer {
-                    ControllerAnswer::$variant(response)
+            impl From<$response> for ControllerResponse {
+                fn from(response: $response) -> ControllerResponse {
+                    ControllerResponse::$variant(response)
                 }
             }
 
             /// Returns the response unchanged as the error if it has another type.
-            impl TryFrom<ControllerAnswer> for $response {
-                type Error = ControllerAnswer;
-                fn try_from(answer: ControllerAnswer) -> Result<$response, ControllerAnswer> {
-                    match answer {
-                        ControllerAnswer::$variant(response) => Ok(response),
+            impl TryFrom<ControllerResponse> for $response {
+                type Error = ControllerResponse;
+                fn try_from(response: ControllerResponse) -> Result<$response, ControllerResponse> {
+                    match response {
+                        ControllerResponse::$variant(response) => Ok(response),
                         other => Err(other),
                     }
                 }
@@ -163,25 +163,25 @@ pub struct RequestContext {
 
 impl ControllerRequest {
     /// Builds the error response for this request, as Kafka does. `version` is the request version.
-    pub fn refused(&self, code: ErrorCode, version: i16) -> ControllerAnswer {
+    pub fn refused(&self, code: ErrorCode, version: i16) -> ControllerResponse {
         let text = default_text(code);
         let decision = refuse::all(self, &Refusal::new(code, text), version);
-        decision.answer.expect("a refusal answers")
+        decision.response.expect("a refusal answers")
     }
 }
 
-impl ControllerAnswer {
+impl ControllerResponse {
     /// Whether a broker has sent its request to a node that is not the active controller.
     pub fn is_not_controller(&self) -> bool {
         let not_controller = ErrorCode::NotController.code();
         let code = match self {
-            ControllerAnswer::BrokerRegistration(a) => a.error_code,
-            ControllerAnswer::BrokerHeartbeat(a) => a.error_code,
-            ControllerAnswer::ControllerRegistration(a) => a.error_code,
-            ControllerAnswer::AllocateProducerIds(a) => a.error_code,
-            ControllerAnswer::AlterPartition(a) => a.error_code,
-            ControllerAnswer::AssignReplicasToDirs(a) => a.error_code,
-            ControllerAnswer::CreateTopics(a) => a.topics.first().map_or(0, |t| t.error_code),
+            ControllerResponse::BrokerRegistration(a) => a.error_code,
+            ControllerResponse::BrokerHeartbeat(a) => a.error_code,
+            ControllerResponse::ControllerRegistration(a) => a.error_code,
+            ControllerResponse::AllocateProducerIds(a) => a.error_code,
+            ControllerResponse::AlterPartition(a) => a.error_code,
+            ControllerResponse::AssignReplicasToDirs(a) => a.error_code,
+            ControllerResponse::CreateTopics(a) => a.topics.first().map_or(0, |t| t.error_code),
             _ => 0,
         };
         code == not_controller

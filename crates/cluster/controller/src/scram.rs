@@ -70,11 +70,11 @@ impl Controller {
             };
             results.push(result_of(user, &result));
         }
-        let answer = AlterUserScramCredentialsResponse {
+        let response = AlterUserScramCredentialsResponse {
             results,
             ..AlterUserScramCredentialsResponse::default()
         };
-        Decision::records(records).with_answer(answer).atomic()
+        Decision::records(records).with_response(response).atomic()
     }
 
     fn checked<'a>(&self, check: Result<(), Refusal>, change: UserChange<'a>) -> UserChange<'a> {

@@ -92,7 +92,7 @@ impl Controller {
             .ok_or_else(|| Refusal::bare(ErrorCode::DelegationTokenNotFound))
     }
 
-    pub(crate) fn answer_token(
+    pub(crate) fn handle_create_token(
         &mut self,
         request: &CreateDelegationTokenRequest,
         ctx: &RequestContext,
@@ -100,7 +100,7 @@ impl Controller {
     ) -> Decision {
         let made = self.create_token(request, ctx, now);
         made.unwrap_or_else(|refusal| {
-            Decision::answer(CreateDelegationTokenResponse {
+            Decision::response(CreateDelegationTokenResponse {
                 error_code: refusal.code.code(),
                 ..named(request, ctx)
             })
@@ -141,7 +141,7 @@ impl Controller {
             expiration_timestamp: max_timestamp.min(now.0.saturating_add(renewed_after)),
             token_id: Uuid::random(&mut self.prng).to_string().into(),
         };
-        let answer = CreateDelegationTokenResponse {
+        let response = CreateDelegationTokenResponse {
             issue_timestamp_ms: record.issue_timestamp,
             expiry_timestamp_ms: record.expiration_timestamp,
             max_timestamp_ms: record.max_timestamp,
@@ -149,7 +149,7 @@ impl Controller {
             hmac: Bytes::from(secret.hmac(&record.token_id)),
             ..named(request, ctx)
         };
-        Ok(one(record).with_answer(answer))
+        Ok(one(record).with_response(response))
     }
 
     pub(crate) fn renew_token(
@@ -169,7 +169,7 @@ impl Controller {
             _ => period_max,
         };
         let (decision, expiry_timestamp_ms) = expires_at(token, now.0.saturating_add(period));
-        Ok(decision.with_answer(RenewDelegationTokenResponse {
+        Ok(decision.with_response(RenewDelegationTokenResponse {
             expiry_timestamp_ms,
             ..RenewDelegationTokenResponse::default()
         }))
@@ -191,7 +191,7 @@ impl Controller {
             }
             period => expires_at(token, now.0.saturating_add(period)),
         };
-        Ok(decision.with_answer(ExpireDelegationTokenResponse {
+        Ok(decision.with_response(ExpireDelegationTokenResponse {
             expiry_timestamp_ms,
             ..ExpireDelegationTokenResponse::default()
         }))

@@ -39,7 +39,7 @@ pub(crate) struct EndpointCheck {
 
 impl VoterChange {
     /// Sends the response, unless it was already sent.
-    pub fn answer(&mut self, error: ErrorCode, message: Option<String>, out: &mut Vec<Effect>) {
+    pub fn respond(&mut self, error: ErrorCode, message: Option<String>, out: &mut Vec<Effect>) {
         let Some(token) = self.token.take() else {
             return;
         };
@@ -47,7 +47,7 @@ impl VoterChange {
             ChangeKind::Add(_) => RaftResponse::AddRaftVoter(added(error, message)),
             ChangeKind::Remove => RaftResponse::RemoveRaftVoter(removed(error, message)),
         };
-        out.push(Effect::Answer { token, response });
+        out.push(Effect::Respond { token, response });
     }
 }
 

@@ -39,7 +39,7 @@ pub use batch::{BATCH_BYTES_MAX, ControlRecord, MetadataBatch, batches_of, walk}
 pub use log::{BOOTSTRAP_SNAPSHOT, Fault, OffsetAndEpoch, ReplicatedLog, SnapshotId};
 pub use message::{
     Effect, Event, KRAFT_VERSIONS, LeaderAndEpoch, METADATA_TOPIC, Peer, RaftConfig, RaftRequest,
-    RaftResponse, Unanswered,
+    RaftResponse, CallError,
 };
 pub use quorum_state::{QUORUM_STATE_FILE, QuorumState, QuorumStateError};
 pub use raft::{

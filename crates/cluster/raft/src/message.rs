@@ -152,7 +152,7 @@ impl RaftResponse {
 
 /// The reason why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unanswered {
+pub enum CallError {
     /// There was no connection, or it was closed.
     Unreachable,
     /// The connection was refused: no process listens on the peer's port.
@@ -175,7 +175,7 @@ pub struct Peer {
 pub enum Event {
     /// [`crate::Raft::deadline`] was reached. An early tick is harmless.
     Tick,
-    /// A peer sent a request; for DescribeQuorum, also a client. [`Effect::Answer`] has the same `token`.
+    /// A peer sent a request; for DescribeQuorum, also a client. [`Effect::Respond`] has the same `token`.
     Request {
         token: u64,
         version: i16,
@@ -184,7 +184,7 @@ pub enum Event {
     /// The response to an [`Effect::Send`], or the reason why there is none.
     Response {
         correlation: u64,
-        result: Result<RaftResponse, Unanswered>,
+        result: Result<RaftResponse, CallError>,
     },
     /// A snapshot was written, synced and renamed to its final name.
     SnapshotFrozen(SnapshotId),
@@ -215,7 +215,7 @@ pub enum Effect {
         correlation: u64,
         request: RaftRequest,
     },
-    Answer {
+    Respond {
         token: u64,
         response: RaftResponse,
     },

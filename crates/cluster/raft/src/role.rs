@@ -62,7 +62,7 @@ impl Election {
     }
 
     /// Whether this voter has not responded yet.
-    pub fn is_unanswered(&self, id: BrokerId) -> bool {
+    pub fn is_pending(&self, id: BrokerId) -> bool {
         !self.granted.contains(&id) && !self.rejected.contains(&id)
     }
 }

@@ -71,14 +71,14 @@ pub struct Stat {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     /// The path of a new node.
     Created(String),
     Done,
     Stat(Stat),
     Data(Option<Vec<u8>>, Stat),
     Children(Vec<String>, Stat),
-    Multi(Vec<Answer>),
+    Multi(Vec<Response>),
 }
 
 /// A watch event.
@@ -263,36 +263,36 @@ impl Stat {
     }
 }
 
-impl Answer {
+impl Response {
     /// Decodes the body of a response.
     pub(crate) fn read(
         operation: i32,
         chroot: &str,
         from: &mut Reader<'_>,
-    ) -> Result<Result<Answer, Code>, Malformed> {
+    ) -> Result<Result<Response, Code>, Malformed> {
         Ok(Ok(match operation {
-            CREATE => Answer::Created(within(chroot, from.string()?)),
-            DELETE | CHECK => Answer::Done,
-            EXISTS | SET => Answer::Stat(Stat::read(from)?),
-            GET => Answer::Data(from.buffer()?, Stat::read(from)?),
-            CHILDREN => Answer::Children(from.strings()?, Stat::read(from)?),
-            MULTI => return Answer::read_multi(chroot, from),
+            CREATE => Response::Created(within(chroot, from.string()?)),
+            DELETE | CHECK => Response::Done,
+            EXISTS | SET => Response::Stat(Stat::read(from)?),
+            GET => Response::Data(from.buffer()?, Stat::read(from)?),
+            CHILDREN => Response::Children(from.strings()?, Stat::read(from)?),
+            MULTI => return Response::read_multi(chroot, from),
             _ => return Err(Malformed("a response does not match its request")),
         }))
     }
 
     /// If one operation fails, all fail. The result is that operation's error code.
-    fn read_multi(chroot: &str, from: &mut Reader<'_>) -> Result<Result<Answer, Code>, Malformed> {
-        let mut answers = Vec::new();
+    fn read_multi(chroot: &str, from: &mut Reader<'_>) -> Result<Result<Response, Code>, Malformed> {
+        let mut responses = Vec::new();
         let mut culprit = None;
         loop {
             let (operation, is_end) = (from.int()?, from.boolean()?);
             from.int()?;
             if is_end {
-                return Ok(culprit.map_or(Ok(Answer::Multi(answers)), Err));
+                return Ok(culprit.map_or(Ok(Response::Multi(responses)), Err));
             }
             if operation != NO_OPERATION {
-                answers.extend(Answer::read(operation, chroot, from)?);
+                responses.extend(Response::read(operation, chroot, from)?);
                 continue;
             }
             let code = from.int()?;
@@ -304,31 +304,31 @@ impl Answer {
 
     pub(crate) fn write(&self, to: &mut Writer) {
         match self {
-            Answer::Created(path) => {
+            Response::Created(path) => {
                 to.string(path);
             }
-            Answer::Done => {}
-            Answer::Stat(stat) => stat.write(to),
-            Answer::Data(data, stat) => {
+            Response::Done => {}
+            Response::Stat(stat) => stat.write(to),
+            Response::Data(data, stat) => {
                 to.buffer(data.as_deref());
                 stat.write(to);
             }
-            Answer::Children(names, stat) => {
+            Response::Children(names, stat) => {
                 to.int(names.len() as i32);
                 names.iter().for_each(|name| {
                     to.string(name);
                 });
                 stat.write(to);
             }
-            Answer::Multi(answers) => {
-                for answer in answers {
-                    let operation = match answer {
-                        Answer::Created(_) => CREATE,
-                        Answer::Stat(_) => SET,
+            Response::Multi(responses) => {
+                for response in responses {
+                    let operation = match response {
+                        Response::Created(_) => CREATE,
+                        Response::Stat(_) => SET,
                         _ => DELETE,
                     };
                     to.int(operation).boolean(false).int(0);
-                    answer.write(to);
+                    response.write(to);
                 }
                 to.int(NO_OPERATION).boolean(true).int(-1);
             }

@@ -19,7 +19,7 @@ use milena_base::Instant;
 use crate::address::Address;
 use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
-use crate::message::{Answer, CLOSE, Change, PING, Request, SASL, within};
+use crate::message::{Response, CLOSE, Change, PING, Request, SASL, within};
 
 /// The Java client's limit (`jute.maxbuffer`).
 const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -47,7 +47,7 @@ pub enum Action {
     /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::prove`].
     Prove(String, Option<Vec<u8>>),
     /// The response to the request with this tag.
-    Answer(u64, Result<Answer, Code>),
+    Response(u64, Result<Response, Code>),
     Changed(Change),
     /// A new session has started. The ephemeral znodes of the previous one are or will be deleted.
     Began,
@@ -232,7 +232,7 @@ impl Session {
         let pause = if all_tried { PAUSE } else { Duration::ZERO };
         self.state = State::Apart { until: now + pause };
         for sent in std::mem::take(&mut self.sent) {
-            let lost = Action::Answer(sent.tag, Err(Code::ConnectionLoss));
+            let lost = Action::Response(sent.tag, Err(Code::ConnectionLoss));
             self.out.push_back(lost);
         }
     }
@@ -277,7 +277,7 @@ impl Session {
             // The session has expired. The next handshake requests a new one from the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
             for (tag, _) in std::mem::take(&mut self.waiting) {
-                let expired = Action::Answer(tag, Err(Code::SessionExpired));
+                let expired = Action::Response(tag, Err(Code::SessionExpired));
                 self.out.push_back(expired);
             }
             self.out
@@ -360,14 +360,14 @@ impl Session {
         }
         let sent = self.sent.pop_front().filter(|sent| sent.xid == xid);
         let sent = sent.ok_or(Malformed("a response does not match its request"))?;
-        let answer = match code {
-            0 => Answer::read(sent.operation, &self.address.chroot, &mut from),
+        let response = match code {
+            0 => Response::read(sent.operation, &self.address.chroot, &mut from),
             code => Ok(Err(Code::of(code))),
         };
         // The caller gets a result even if the response is malformed.
-        let told = answer.clone().unwrap_or(Err(Code::ConnectionLoss));
-        self.out.push_back(Action::Answer(sent.tag, told));
-        match answer? {
+        let told = response.clone().unwrap_or(Err(Code::ConnectionLoss));
+        self.out.push_back(Action::Response(sent.tag, told));
+        match response? {
             Err(Code::SessionExpired) => Err(Malformed("the session has expired")),
             _ => Ok(()),
         }

@@ -1,16 +1,16 @@
 //! A blocking interface to ZooKeeper, backed by a real session or a simulated one.
 
 use crate::code::Code;
-use crate::message::{Answer, Mode, Request, Stat};
+use crate::message::{Response, Mode, Request, Stat};
 
 /// A blocking ZooKeeper client.
 pub trait Tree {
     /// # Errors
     /// ZooKeeper's error code, or a timeout, after which the outcome of a change is unknown.
-    fn ask(&mut self, request: Request) -> Result<Answer, Code>;
+    fn ask(&mut self, request: Request) -> Result<Response, Code>;
 
     /// Sends all requests, pipelined if possible. The responses are in request order.
-    fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Answer, Code>> {
+    fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Response, Code>> {
         let asked = requests.into_iter().map(|request| self.ask(request));
         asked.collect()
     }
@@ -25,7 +25,7 @@ pub trait Tree {
     fn get(&mut self, path: &str) -> Result<Option<(Vec<u8>, Stat)>, Code> {
         let path = path.to_owned();
         match self.ask(Request::Get { path, watch: false }) {
-            Ok(Answer::Data(data, stat)) => Ok(Some((data.unwrap_or_default(), stat))),
+            Ok(Response::Data(data, stat)) => Ok(Some((data.unwrap_or_default(), stat))),
             Err(Code::NoNode) => Ok(None),
             Err(code) => Err(code),
             Ok(_) => Ok(None),
@@ -36,7 +36,7 @@ pub trait Tree {
     fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, Code> {
         let path = path.to_owned();
         match self.ask(Request::Children { path, watch }) {
-            Ok(Answer::Children(names, _)) => Ok(names),
+            Ok(Response::Children(names, _)) => Ok(names),
             Err(Code::NoNode) => Ok(Vec::new()),
             Err(code) => Err(code),
             Ok(_) => Ok(Vec::new()),

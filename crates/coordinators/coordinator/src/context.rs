@@ -15,12 +15,12 @@ pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Sha
 pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::After>;
 
 /// A result with its ticket number.
-pub(crate) type PendingAnswer = (u64, Box<dyn Any + Send>);
+pub(crate) type PendingResponse = (u64, Box<dyn Any + Send>);
 
 /// A shard's output.
 pub(crate) enum Output<K> {
     /// A result, and the error if its records could not be committed.
-    Answer(PendingAnswer, Result<(), ErrorCode>),
+    Response(PendingResponse, Result<(), ErrorCode>),
     Task(K),
     Load(i32, Epoch),
     Append(i32, Epoch, Batch),
@@ -51,9 +51,9 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     }
 
     /// Responds immediately.
-    pub fn reply<A: Send + 'static>(&mut self, ticket: Ticket<A>, answer: A) {
-        let owed: PendingAnswer = (ticket.number, Box::new(answer));
-        self.outputs.push(Output::Answer(owed, Ok(())));
+    pub fn reply<A: Send + 'static>(&mut self, ticket: Ticket<A>, response: A) {
+        let owed: PendingResponse = (ticket.number, Box::new(response));
+        self.outputs.push(Output::Response(owed, Ok(())));
     }
 
     /// Gives the owner a task ([`crate::Effect::Task`]).
@@ -84,7 +84,7 @@ pub struct Write<R, A> {
     pub(crate) replay: bool,
     pub(crate) atomic: bool,
     pub(crate) within: Option<Producer>,
-    pub(crate) answer: Option<PendingAnswer>,
+    pub(crate) response: Option<PendingResponse>,
     pub(crate) after: Option<A>,
 }
 
@@ -97,15 +97,15 @@ impl<R, A> Write<R, A> {
             replay: true,
             atomic: true,
             within: None,
-            answer: None,
+            response: None,
             after: None,
         }
     }
 
     /// Responds once the records are committed.
     #[must_use]
-    pub fn answer<T: Send + 'static>(mut self, ticket: Ticket<T>, answer: T) -> Write<R, A> {
-        self.answer = Some((ticket.number, Box::new(answer)));
+    pub fn respond<T: Send + 'static>(mut self, ticket: Ticket<T>, response: T) -> Write<R, A> {
+        self.response = Some((ticket.number, Box::new(response)));
         self
     }
 
@@ -144,7 +144,7 @@ impl<R, A> Write<R, A> {
             replay: self.replay,
             atomic: self.atomic,
             within: self.within,
-            answer: self.answer,
+            response: self.response,
             after: self.after.map(whole),
         }
     }

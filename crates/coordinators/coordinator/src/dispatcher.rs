@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Prng};
 
-use crate::event::{Effect, Event, LargeAnswer};
+use crate::event::{Effect, Event, LargeResponse};
 use crate::handoff::{Content, Handoff};
 use crate::place::{Owner, owner_of, partition_for};
 use crate::operation::{Outcome, ShardOperation, Response, settled};
@@ -17,7 +17,7 @@ type Finish = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
 type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
 
 /// The destination of a shard's result.
-enum AnswerRoute<To> {
+enum ResponseRoute<To> {
     /// The result becomes the response, after conversion by `Finish`.
     Whole(To, Finish),
     /// The result is one part of a combined response, identified by the response's number and the part's index.
@@ -33,7 +33,7 @@ struct Gather<To> {
     parts: Vec<Option<Outcome>>,
     missing: usize,
     compose: Compose,
-    /// Whether the owner composes it ([`Effect::LargeAnswer`]).
+    /// Whether the owner composes it ([`Effect::LargeResponse`]).
     is_large: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct Dispatcher<S: Shard, To> {
     handoffs: VecDeque<Handoff<S>>,
     partitions: i32,
     tickets: u64,
-    asked: BTreeMap<u64, AnswerRoute<To>>,
+    asked: BTreeMap<u64, ResponseRoute<To>>,
     gathers: BTreeMap<u64, Gather<To>>,
     /// A reusable buffer. It is empty between calls.
     outputs: Vec<Output<S::Task>>,
@@ -119,18 +119,18 @@ impl<S: Shard, To> Dispatcher<S, To> {
     // Requests.
 
     /// Responds without involving a shard.
-    pub fn answer(&mut self, to: To, answer: impl Response) {
-        let answer = Box::new(answer);
-        self.effects.push_back(Effect::Answer { to, answer });
+    pub fn respond(&mut self, to: To, response: impl Response) {
+        let response = Box::new(response);
+        self.effects.push_back(Effect::Respond { to, response });
     }
 
     /// Routes an operation to one shard and responds with its result.
     pub fn ask<Q: ShardOperation<S>>(&mut self, to: To, shard: i32, operation: Q, now: Now)
     where
-        Q::Answer: Response,
+        Q::Output: Response,
     {
         let finish = |outcome| settled::<S, Q>(outcome) as Box<dyn Response>;
-        let asked = AnswerRoute::Whole(to, Box::new(finish));
+        let asked = ResponseRoute::Whole(to, Box::new(finish));
         self.route(Some(asked), shard, operation, now);
     }
 
@@ -140,11 +140,11 @@ impl<S: Shard, To> Dispatcher<S, To> {
         to: To,
         shard: i32,
         operation: Q,
-        then: impl FnOnce(Q::Answer) -> A + Send + 'static,
+        then: impl FnOnce(Q::Output) -> A + Send + 'static,
         now: Now,
     ) {
         let finish = |outcome| Box::new(then(*settled::<S, Q>(outcome))) as Box<dyn Response>;
-        let asked = AnswerRoute::Whole(to, Box::new(finish));
+        let asked = ResponseRoute::Whole(to, Box::new(finish));
         self.route(Some(asked), shard, operation, now);
     }
 
@@ -154,18 +154,18 @@ impl<S: Shard, To> Dispatcher<S, To> {
         &mut self,
         to: To,
         operations: Vec<(i32, Q)>,
-        compose: impl FnOnce(Vec<Q::Answer>) -> A + Send + 'static,
+        compose: impl FnOnce(Vec<Q::Output>) -> A + Send + 'static,
         now: Now,
     ) {
         self.gather(to, operations, compose, false, now);
     }
 
-    /// Like [`Dispatcher::ask_each`], for a slow `compose`. The owner runs it through [`Effect::LargeAnswer`].
+    /// Like [`Dispatcher::ask_each`], for a slow `compose`. The owner runs it through [`Effect::LargeResponse`].
     pub fn ask_each_large<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
         operations: Vec<(i32, Q)>,
-        compose: impl FnOnce(Vec<Q::Answer>) -> A + Send + 'static,
+        compose: impl FnOnce(Vec<Q::Output>) -> A + Send + 'static,
         now: Now,
     ) {
         self.gather(to, operations, compose, true, now);
@@ -175,12 +175,12 @@ impl<S: Shard, To> Dispatcher<S, To> {
         &mut self,
         to: To,
         operations: Vec<(i32, Q)>,
-        compose: impl FnOnce(Vec<Q::Answer>) -> A + Send + 'static,
+        compose: impl FnOnce(Vec<Q::Output>) -> A + Send + 'static,
         is_large: bool,
         now: Now,
     ) {
         if operations.is_empty() {
-            return self.answer(to, compose(Vec::new()));
+            return self.respond(to, compose(Vec::new()));
         }
         let compose = |parts: Vec<Outcome>| {
             let parts = parts.into_iter().map(|part| *settled::<S, Q>(part));
@@ -197,7 +197,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         };
         self.gathers.insert(number, gather);
         for (place, (shard, operation)) in operations.into_iter().enumerate() {
-            let part = AnswerRoute::Part(number, place);
+            let part = ResponseRoute::Part(number, place);
             self.route(Some(part), shard, operation, now);
         }
     }
@@ -222,7 +222,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             let ended = Effect::TransactionEnded { to, error };
             return self.effects.push_back(ended);
         }
-        self.asked.insert(ticket, AnswerRoute::Marker(to));
+        self.asked.insert(ticket, ResponseRoute::Marker(to));
         let outputs = &mut self.outputs;
         self.runtime.with(shard, now, outputs, |slot, context| {
             slot.end_transaction(marker, ticket, context)
@@ -232,7 +232,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     fn route<Q: ShardOperation<S>>(
         &mut self,
-        asked: Option<AnswerRoute<To>>,
+        asked: Option<ResponseRoute<To>>,
         shard: i32,
         operation: Q,
         now: Now,
@@ -259,7 +259,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             }),
             Err(error) => {
                 let refused = (ticket, Box::new(operation.refused(error)) as _);
-                outputs.push(Output::Answer(refused, Ok(())));
+                outputs.push(Output::Response(refused, Ok(())));
             }
         }
         self.deliver();
@@ -292,7 +292,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 self.tickets += 1;
                 let ticket = self.tickets;
                 self.asked
-                    .insert(ticket, AnswerRoute::Dispatcher(from, handoff.ticket));
+                    .insert(ticket, ResponseRoute::Dispatcher(from, handoff.ticket));
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
                 let available = if partitions == self.partitions {
                     self.runtime.availability(shard)
@@ -305,13 +305,13 @@ impl<S: Shard, To> Dispatcher<S, To> {
                         operation.ask(slot, ticket, context)
                     }),
                     Err(error) => {
-                        outputs.push(Output::Answer((ticket, operation.refusal(error)), Ok(())));
+                        outputs.push(Output::Response((ticket, operation.refusal(error)), Ok(())));
                     }
                 }
                 self.deliver();
             }
             Content::Result(outcome) => {
-                let effect = self.answered(handoff.ticket, outcome);
+                let effect = self.complete(handoff.ticket, outcome);
                 self.effects.extend(effect);
             }
         }
@@ -335,7 +335,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             let effect = match output {
-                Output::Answer((ticket, answer), result) => self.answered(ticket, (answer, result)),
+                Output::Response((ticket, response), result) => self.complete(ticket, (response, result)),
                 Output::Task(task) => Some(Effect::Task(task)),
                 Output::Load(shard, epoch) => Some(Effect::Load { shard, epoch }),
                 Output::Append(shard, epoch, batch) => Some(Effect::Append {
@@ -349,10 +349,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.outputs = outputs;
     }
 
-    fn answered(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
-        let (to, answer) = match self.asked.remove(&ticket)? {
-            AnswerRoute::Whole(to, finish) => (to, finish(outcome)),
-            AnswerRoute::Part(number, place) => {
+    fn complete(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
+        let (to, response) = match self.asked.remove(&ticket)? {
+            ResponseRoute::Whole(to, finish) => (to, finish(outcome)),
+            ResponseRoute::Part(number, place) => {
                 let gather = self.gathers.get_mut(&number)?;
                 gather.parts[place] = Some(outcome);
                 gather.missing -= 1;
@@ -363,20 +363,20 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 let (to, compose) = (gather.to, gather.compose);
                 let parts = gather.parts.into_iter().flatten().collect();
                 if gather.is_large {
-                    let answer = LargeAnswer(Box::new(|| compose(parts)));
-                    return Some(Effect::LargeAnswer { to, answer });
+                    let response = LargeResponse(Box::new(|| compose(parts)));
+                    return Some(Effect::LargeResponse { to, response });
                 }
                 (to, compose(parts))
             }
-            AnswerRoute::Dispatcher(to, ticket) => {
+            ResponseRoute::Dispatcher(to, ticket) => {
                 self.hand_off(to, ticket, Content::Result(outcome));
                 return None;
             }
-            AnswerRoute::Marker(to) => {
+            ResponseRoute::Marker(to) => {
                 let error = outcome.1.err().unwrap_or(ErrorCode::None);
                 return Some(Effect::TransactionEnded { to, error });
             }
         };
-        Some(Effect::Answer { to, answer })
+        Some(Effect::Respond { to, response })
     }
 }

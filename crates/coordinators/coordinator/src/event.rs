@@ -60,26 +60,26 @@ pub enum Effect<K, To> {
     /// Read the whole log of the partition. Report [`Event::Records`] for each part, and [`Event::Loaded`] at the end.
     Load { shard: i32, epoch: Epoch },
     /// Send the response to a request.
-    Answer { to: To, answer: Box<dyn Response> },
+    Respond { to: To, response: Box<dyn Response> },
     /// Build and send the response to a request. This can be slow and does not need the coordinator, so another thread
     /// should do it.
-    LargeAnswer { to: To, answer: LargeAnswer },
+    LargeResponse { to: To, response: LargeResponse },
     /// The result of [`crate::Dispatcher::end_transaction`]; NONE if the marker is committed.
     TransactionEnded { to: To, error: ErrorCode },
     /// A task of the shard itself, such as the markers of a transaction.
     Task(K),
 }
 
-/// See [`Effect::LargeAnswer`].
-pub struct LargeAnswer(pub(crate) Box<dyn FnOnce() -> Box<dyn Response> + Send>);
+/// See [`Effect::LargeResponse`].
+pub struct LargeResponse(pub(crate) Box<dyn FnOnce() -> Box<dyn Response> + Send>);
 
-impl LargeAnswer {
+impl LargeResponse {
     pub fn make(self) -> Box<dyn Response> {
         (self.0)()
     }
 }
 
-impl fmt::Debug for LargeAnswer {
+impl fmt::Debug for LargeResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("LargeAnswer")
     }

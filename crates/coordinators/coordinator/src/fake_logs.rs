@@ -150,13 +150,13 @@ macro_rules! any_request {
         }
 
         impl From<Box<dyn $crate::Response>> for $responses {
-            fn from(answer: Box<dyn $crate::Response>) -> $responses {
-                let answer: Box<dyn std::any::Any> = answer;
-                $(let answer = match answer.downcast::<$response>() {
-                    Ok(answer) => return $responses::$name(*answer),
+            fn from(response: Box<dyn $crate::Response>) -> $responses {
+                let response: Box<dyn std::any::Any> = response;
+                $(let response = match response.downcast::<$response>() {
+                    Ok(response) => return $responses::$name(*response),
                     Err(other) => other,
                 };)*
-                unreachable!("{answer:?} answers none of the requests")
+                unreachable!("{response:?} answers none of the requests")
             }
         }
     };

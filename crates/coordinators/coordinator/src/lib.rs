@@ -35,7 +35,7 @@ mod timers;
 mod context;
 
 pub use batch::{build_batch, build_marker, build_transactional_batch};
-pub use event::{Batch, Effect, Event, LargeAnswer, LoadedRecord, LogEnd, Payload};
+pub use event::{Batch, Effect, Event, LargeResponse, LoadedRecord, LogEnd, Payload};
 pub use fake_logs::FakeLogs;
 pub use dispatcher::Dispatcher;
 pub use handoff::Handoff;

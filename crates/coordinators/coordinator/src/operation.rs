@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_protocol::{Answer, EncodeError, Message, Str, Writer};
+use milena_protocol::{Failable, EncodeError, Message, Str, Writer};
 
 use crate::dispatcher::Dispatcher;
 use crate::shard::Shard;
@@ -60,23 +60,23 @@ pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
 
 /// An operation on one shard.
 pub trait ShardOperation<S: Shard>: Send + Sized + 'static {
-    type Answer: Answer + Send + 'static;
+    type Output: Failable + Send + 'static;
 
     /// Executes the operation. The result is returned through [`crate::ShardContext::reply`], or together with records through
-    /// [`Write::answer`](crate::Write::answer). The shard may also keep the ticket and respond later.
+    /// [`Write::output`](crate::Write::output). The shard may also keep the ticket and respond later.
     fn decide(
         self,
         shard: &mut S,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContextOf<'_, S>,
     ) -> Option<WriteOf<S>>;
 
     /// The result if the shard is unavailable: `NOT_COORDINATOR` or `COORDINATOR_LOAD_IN_PROGRESS`.
-    fn refused(self, error: ErrorCode) -> Self::Answer;
+    fn refused(self, error: ErrorCode) -> Self::Output;
 
-    /// The result if the records of `answer` could not be committed.
-    fn failed(answer: Self::Answer, error: ErrorCode) -> Self::Answer {
-        answer.failed(error)
+    /// The result if the records of `response` could not be committed.
+    fn failed(response: Self::Output, error: ErrorCode) -> Self::Output {
+        response.failed(error)
     }
 }
 
@@ -98,14 +98,14 @@ pub fn append_error(error: ErrorCode) -> ErrorCode {
 /// A handle for a pending operation with result type `A`. A shard may keep the ticket and respond later.
 pub struct Ticket<A> {
     pub(crate) number: u64,
-    answer: PhantomData<fn(A)>,
+    output: PhantomData<fn(A)>,
 }
 
 impl<A> Ticket<A> {
     pub(crate) fn new(number: u64) -> Ticket<A> {
         Ticket {
             number,
-            answer: PhantomData,
+            output: PhantomData,
         }
     }
 }
@@ -155,12 +155,12 @@ impl<M: Message + Send> Response for M {
 pub(crate) type Outcome = (Box<dyn Any + Send>, Result<(), ErrorCode>);
 
 /// The final result of an operation, after its records were committed or have failed.
-pub(crate) fn settled<S: Shard, Q: ShardOperation<S>>((answer, result): Outcome) -> Box<Q::Answer> {
-    let answer = answer.downcast::<Q::Answer>();
-    let answer = answer.expect("a ticket is answered with its own type");
+pub(crate) fn settled<S: Shard, Q: ShardOperation<S>>((response, result): Outcome) -> Box<Q::Output> {
+    let response = response.downcast::<Q::Output>();
+    let response = response.expect("a ticket is answered with its own type");
     match result {
-        Ok(()) => answer,
-        Err(error) => Box::new(Q::failed(*answer, append_error(error))),
+        Ok(()) => response,
+        Err(error) => Box::new(Q::failed(*response, append_error(error))),
     }
 }
 

@@ -25,7 +25,7 @@ use crate::operation::{ShardOperation, Ticket, Waiting};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
-use crate::context::{Output, PendingAnswer, ShardContext, ShardContextOf, WriteOf};
+use crate::context::{Output, PendingResponse, ShardContext, ShardContextOf, WriteOf};
 
 /// The maximum size of a record's overhead beyond its key and value.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
@@ -54,7 +54,7 @@ struct Appending<S: Shard> {
     /// The next batches of the same write.
     to_follow: VecDeque<(Vec<S::Record>, Vec<KeyValue>)>,
     kind: Kind,
-    answer: Option<PendingAnswer>,
+    response: Option<PendingResponse>,
     after: Option<S::After>,
 }
 
@@ -62,7 +62,7 @@ struct Appending<S: Shard> {
 struct Parked<S: Shard> {
     end: Offset,
     deadline: Instant,
-    answer: Option<PendingAnswer>,
+    response: Option<PendingResponse>,
     after: Option<S::After>,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct Context<'a, K> {
 type ContextOf<'a, S> = Context<'a, <S as Shard>::Task>;
 
 /// The empty result of a marker.
-fn ended(ticket: u64) -> PendingAnswer {
+fn ended(ticket: u64) -> PendingResponse {
     (ticket, Box::new(()))
 }
 
@@ -232,7 +232,7 @@ impl<S: Shard> Slot<S> {
             let parked = self.parked.pop_front().expect("it was looked at");
             reached("a coordinator's records are not committed in time");
             let late = Err(ErrorCode::RequestTimedOut);
-            self.settle(parked.answer, parked.after, late, context);
+            self.settle(parked.response, parked.after, late, context);
         }
         self.drive(context)
     }
@@ -257,7 +257,7 @@ impl<S: Shard> Slot<S> {
         match result {
             Err(error) => {
                 reached("a coordinator's records can't be appended");
-                self.settle(appending.answer, appending.after, Err(error), context);
+                self.settle(appending.response, appending.after, Err(error), context);
                 self.drive(context)
             }
             Ok(base) => {
@@ -268,7 +268,7 @@ impl<S: Shard> Slot<S> {
                     self.appending = Some(appending);
                     return Some(Batch::Records(bytes));
                 }
-                self.park(appending.answer, appending.after, context);
+                self.park(appending.response, appending.after, context);
                 self.drive(context)
             }
         }
@@ -277,17 +277,17 @@ impl<S: Shard> Slot<S> {
     /// Fails all pending requests because the shard is being dropped.
     pub(crate) fn unload(mut self, context: &mut ContextOf<'_, S>) {
         let error = ErrorCode::NotCoordinator;
-        let parked = self.parked.drain(..).filter_map(|p| p.answer);
-        let owed = self.appending.take().and_then(|a| a.answer);
-        let failed = |owed| Output::Answer(owed, Err(error));
+        let parked = self.parked.drain(..).filter_map(|p| p.response);
+        let owed = self.appending.take().and_then(|a| a.response);
+        let failed = |owed| Output::Response(owed, Err(error));
         context.outputs.extend(parked.chain(owed).map(failed));
         for work in self.queue.drain(..) {
             match work {
                 Work::Operation(ticket, operation) => {
                     let refused = (ticket, operation.refuse(error));
-                    context.outputs.push(Output::Answer(refused, Ok(())));
+                    context.outputs.push(Output::Response(refused, Ok(())));
                 }
-                Work::Write(write) => context.outputs.extend(write.answer.map(failed)),
+                Work::Write(write) => context.outputs.extend(write.response.map(failed)),
                 Work::EndTransaction(_, ticket) => context.outputs.push(failed(ended(ticket))),
             }
         }
@@ -357,7 +357,7 @@ impl<S: Shard> Slot<S> {
             under_way: Vec::new(),
             to_follow: VecDeque::new(),
             kind: Kind::Marker(marker),
-            answer: Some(ended(ticket)),
+            response: Some(ended(ticket)),
             after: None,
         });
         Batch::Marker(marker)
@@ -374,7 +374,7 @@ impl<S: Shard> Slot<S> {
             return None;
         }
         if write.records.is_empty() {
-            self.park(write.answer, write.after, context);
+            self.park(write.response, write.after, context);
             return None;
         }
         let limit = if write.atomic || write.within.is_some() {
@@ -387,7 +387,7 @@ impl<S: Shard> Slot<S> {
             Err(reason) => {
                 tracing::error!("failed to serialize a record: {reason}");
                 let error = Err(ErrorCode::UnknownServerError);
-                self.settle(write.answer, write.after, error, context);
+                self.settle(write.response, write.after, error, context);
                 return None;
             }
         };
@@ -401,7 +401,7 @@ impl<S: Shard> Slot<S> {
                     replay: write.replay,
                 },
             },
-            answer: write.answer,
+            response: write.response,
             after: write.after,
         });
         Some(match write.within {
@@ -448,17 +448,17 @@ impl<S: Shard> Slot<S> {
 
     fn park(
         &mut self,
-        answer: Option<PendingAnswer>,
+        response: Option<PendingResponse>,
         after: Option<S::After>,
         context: &mut ContextOf<'_, S>,
     ) {
-        if answer.is_none() && after.is_none() {
+        if response.is_none() && after.is_none() {
             return;
         }
         self.parked.push_back(Parked {
             end: self.written,
             deadline: context.now.mono + context.options.commit_timeout,
-            answer,
+            response,
             after,
         });
         self.commit(context);
@@ -483,18 +483,18 @@ impl<S: Shard> Slot<S> {
             .is_some_and(|p| p.end <= self.high_watermark)
         {
             let parked = self.parked.pop_front().expect("it was looked at");
-            self.settle(parked.answer, parked.after, Ok(()), context);
+            self.settle(parked.response, parked.after, Ok(()), context);
         }
     }
 
     fn settle(
         &mut self,
-        answer: Option<PendingAnswer>,
+        response: Option<PendingResponse>,
         after: Option<S::After>,
         result: Result<(), ErrorCode>,
         context: &mut ContextOf<'_, S>,
     ) {
-        let output = answer.map(|owed| Output::Answer(owed, result));
+        let output = response.map(|owed| Output::Response(owed, result));
         context.outputs.extend(output);
         self.follow_ups.extend(after.map(|after| (after, result)));
     }

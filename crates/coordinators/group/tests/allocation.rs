@@ -129,7 +129,7 @@ impl World {
         let mut last = None;
         while let Some(effect) = self.coordinator.poll() {
             match effect {
-                Effect::Answer { answer, .. } => last = Some(answer),
+                Effect::Respond { response, .. } => last = Some(response),
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),
@@ -165,7 +165,7 @@ impl World {
         };
         let joined = self.ask(3, join);
         let joined: Box<dyn std::any::Any> = match joined {
-            Some(answer) => answer,
+            Some(response) => response,
             None => self.step(Event::Tick).expect("the time to join is over"),
         };
         let joined: Box<JoinGroupResponse> = joined.downcast().expect("a JoinGroup's answer");
@@ -191,9 +191,9 @@ fn allocations(
     }
     let again = request.clone();
     let region = Region::new(GLOBAL);
-    let answer = world.ask(version, again);
+    let response = world.ask(version, again);
     let allocations = region.change().allocations;
-    assert!(answer.is_some());
+    assert!(response.is_some());
     allocations
 }
 

@@ -11,7 +11,7 @@ use crate::{FENCED_FROM, known_error};
 impl Request<TxnShard> for AddOffsetsToTxnRequest {
     fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidRequest));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
         }
         let operation = AddPartitions {
             id: self.transactional_id.detached(),
@@ -24,13 +24,13 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
             verify_only: false,
         };
         let shard = dispatcher.shard_of(&operation.id);
-        let answer = move |missing: Result<_, ErrorCode>| {
+        let to_response = move |missing: Result<_, ErrorCode>| {
             let error = missing.err().unwrap_or(ErrorCode::None);
             AddOffsetsToTxnResponse {
                 error_code: known_error(error, context.api_version, FENCED_FROM).code(),
                 ..Default::default()
             }
         };
-        dispatcher.ask_then(to, shard, operation, answer, now);
+        dispatcher.ask_then(to, shard, operation, to_response, now);
     }
 }

@@ -40,7 +40,7 @@ impl Request<TxnShard> for AddPartitionsToTxnRequest {
             for ((place, transaction), missing) in asked.into_iter().zip(missing) {
                 results[place] = result(&transaction, version, |p| verdict(&missing, p));
             }
-            answer(results, version)
+            build_response(results, version)
         };
         dispatcher.ask_each(to, operations, compose, now);
     }
@@ -129,7 +129,7 @@ fn verdict(missing: &Missing, partition: &TopicPartition) -> ErrorCode {
     }
 }
 
-fn answer(mut results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPartitionsToTxnResponse {
+fn build_response(mut results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPartitionsToTxnResponse {
     let mut response = AddPartitionsToTxnResponse::default();
     if version >= BATCHED_FROM {
         response.results_by_transaction = results;
@@ -195,7 +195,7 @@ impl AddPartitions {
 }
 
 impl ShardOperation<TxnShard> for AddPartitions {
-    type Answer = Missing;
+    type Output = Missing;
 
     fn decide(
         self,
@@ -207,7 +207,7 @@ impl ShardOperation<TxnShard> for AddPartitions {
         let found = found.ok_or(ErrorCode::InvalidProducerIdMapping);
         if self.verify_only {
             let missing = found.and_then(|transaction| self.missing(transaction));
-            return Some(Write::new(Vec::new()).answer(ticket, missing));
+            return Some(Write::new(Vec::new()).respond(ticket, missing));
         }
         let admitted = found.and_then(|transaction| self.admit(transaction).map(|()| transaction));
         let transaction = match admitted {
@@ -227,7 +227,7 @@ impl ShardOperation<TxnShard> for AddPartitions {
             let next = transaction.with_partitions(self.partitions, version, now_ms);
             vec![shard.record(self.id, next)]
         };
-        Some(Write::new(records).answer(ticket, Ok(BTreeSet::new())))
+        Some(Write::new(records).respond(ticket, Ok(BTreeSet::new())))
     }
 
     fn refused(self, error: ErrorCode) -> Missing {

@@ -3,7 +3,7 @@
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Dispatcher, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::describe_transactions_response::{TopicData, TransactionState as Described};
-use milena_protocol::{Answer, DescribeTransactionsRequest, DescribeTransactionsResponse, Str};
+use milena_protocol::{Failable, DescribeTransactionsRequest, DescribeTransactionsResponse, Str};
 
 use crate::shard::{Transactions, TxnShard};
 use crate::{ShardContext, Write};
@@ -23,7 +23,7 @@ impl Request<TxnShard> for DescribeTransactionsRequest {
 struct Describe(Str);
 
 impl ShardOperation<TxnShard> for Describe {
-    type Answer = Described;
+    type Output = Described;
 
     fn decide(
         self,

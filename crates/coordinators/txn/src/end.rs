@@ -47,8 +47,8 @@ impl TxnShard {
         match self.abort(transaction, context.now.wall.0) {
             Ok(next) => {
                 reached("a producer that starts aborts what the one before left open");
-                let answer = Err(ErrorCode::ConcurrentTransactions);
-                let write = Write::new(vec![self.record(id.clone(), next)]).answer(ticket, answer);
+                let response = Err(ErrorCode::ConcurrentTransactions);
+                let write = Write::new(vec![self.record(id.clone(), next)]).respond(ticket, response);
                 Some(write.after(After::Prepared(vec![id])))
             }
             Err(error) => {

@@ -16,7 +16,7 @@ const BUMPS_FROM: i16 = 5;
 impl Request<TxnShard> for EndTxnRequest {
     fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidRequest));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
         }
         let version = context.api_version;
         let operation = End {
@@ -33,7 +33,7 @@ impl Request<TxnShard> for EndTxnRequest {
             },
         };
         let shard = dispatcher.shard_of(&operation.id);
-        let answer = move |result: Result<Producer, ErrorCode>| match result {
+        let to_response = move |result: Result<Producer, ErrorCode>| match result {
             Ok(producer) => EndTxnResponse {
                 producer_id: producer.id,
                 producer_epoch: producer.epoch,
@@ -44,7 +44,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 ..Default::default()
             },
         };
-        dispatcher.ask_then(to, shard, operation, answer, now);
+        dispatcher.ask_then(to, shard, operation, to_response, now);
     }
 }
 
@@ -65,19 +65,19 @@ enum Verdict {
 }
 
 impl ShardOperation<TxnShard> for End {
-    type Answer = Result<Producer, ErrorCode>;
+    type Output = Result<Producer, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.next(shard, context.now.wall.0) {
-            Ok((producer, None)) => Some(Write::new(Vec::new()).answer(ticket, Ok(producer))),
+            Ok((producer, None)) => Some(Write::new(Vec::new()).respond(ticket, Ok(producer))),
             Ok((producer, Some(next))) => {
                 let record = shard.record(self.id.clone(), next);
-                let write = Write::new(vec![record]).answer(ticket, Ok(producer));
+                let write = Write::new(vec![record]).respond(ticket, Ok(producer));
                 Some(write.after(After::Prepared(vec![self.id])))
             }
             Err(error) => {
@@ -87,7 +87,7 @@ impl ShardOperation<TxnShard> for End {
         }
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

@@ -16,7 +16,7 @@ const FENCED_FROM: i16 = 4;
 
 impl Request<TxnShard> for InitProducerIdRequest {
     fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
-        let answer = move |result: Result<Producer, ErrorCode>| match result {
+        let to_response = move |result: Result<Producer, ErrorCode>| match result {
             Ok(producer) => InitProducerIdResponse {
                 producer_id: producer.id,
                 producer_epoch: producer.epoch,
@@ -31,9 +31,9 @@ impl Request<TxnShard> for InitProducerIdRequest {
         match Init::parse(self, &dispatcher.shared().config) {
             Ok(operation) => {
                 let shard = dispatcher.shard_of(&operation.id);
-                dispatcher.ask_then(to, shard, operation, answer, now);
+                dispatcher.ask_then(to, shard, operation, to_response, now);
             }
-            Err(error) => dispatcher.answer(to, answer(Err(error))),
+            Err(error) => dispatcher.respond(to, to_response(Err(error))),
         }
     }
 }
@@ -79,12 +79,12 @@ impl Init {
 }
 
 impl ShardOperation<TxnShard> for Init {
-    type Answer = Result<Producer, ErrorCode>;
+    type Output = Result<Producer, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let Init {
@@ -106,8 +106,8 @@ impl ShardOperation<TxnShard> for Init {
         };
         match decided {
             Ok(next) => {
-                let answer = Ok(producer_of(&next));
-                Some(Write::new(vec![shard.record(id, next)]).answer(ticket, answer))
+                let response = Ok(producer_of(&next));
+                Some(Write::new(vec![shard.record(id, next)]).respond(ticket, response))
             }
             Err(error) => {
                 context.reply(ticket, Err(error));
@@ -116,7 +116,7 @@ impl ShardOperation<TxnShard> for Init {
         }
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

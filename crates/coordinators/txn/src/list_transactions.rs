@@ -18,17 +18,17 @@ impl Request<TxnShard> for ListTransactionsRequest {
     fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
         let (filter, unknown) = match Filter::parse(&self) {
             Ok(parsed) => parsed,
-            Err(error) => return dispatcher.answer(to, self.refusal(error)),
+            Err(error) => return dispatcher.respond(to, self.refusal(error)),
         };
         let list = List(Arc::new(filter));
         let operations = dispatcher.runtime().led().map(|shard| (shard, list.clone()));
         let operations = operations.collect();
-        dispatcher.ask_each(to, operations, |parts| answer(parts, unknown), now);
+        dispatcher.ask_each(to, operations, |parts| build_response(parts, unknown), now);
     }
 }
 
 /// If one shard fails, the whole request fails.
-fn answer(
+fn build_response(
     parts: Vec<Result<Vec<Listed>, ErrorCode>>,
     unknown_state_filters: Vec<Str>,
 ) -> ListTransactionsResponse {
@@ -52,12 +52,12 @@ fn answer(
 struct List(Arc<Filter>);
 
 impl ShardOperation<TxnShard> for List {
-    type Answer = Result<Vec<Listed>, ErrorCode>;
+    type Output = Result<Vec<Listed>, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let listed = list(&context.committed(shard), &self.0, context.now.wall.0);
@@ -65,7 +65,7 @@ impl ShardOperation<TxnShard> for List {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         match error {
             // The new leader of the partition lists its transactions.
             ErrorCode::NotCoordinator => Ok(Vec::new()),

@@ -37,12 +37,12 @@ impl From<&Markers> for MarkersWritten {
 }
 
 impl ShardOperation<TxnShard> for MarkersWritten {
-    type Answer = Result<(), ErrorCode>;
+    type Output = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         context.reply(ticket, Ok(()));
@@ -54,7 +54,7 @@ impl ShardOperation<TxnShard> for MarkersWritten {
         shard.complete(self.transactional_id, context.now.wall.0)
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

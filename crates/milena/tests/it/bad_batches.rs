@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Prng};
 use milena_records::{BatchHeader, Codec, Compression, HEADER_BYTES};
 
 use crate::node::Home;
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire, batch, produce};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
 
 const LENGTH: usize = 8;
 const MAGIC: usize = 16;
@@ -124,15 +124,15 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     assert_eq!(wire.produce("strict", good().into(), -1).error_code, 0);
     let all = [bad_frames(), bad_contents()].concat();
     for (what, bytes, codes) in &all {
-        let answer = wire.produce("strict", bytes.clone(), 1);
-        let code = ErrorCode::from_code(answer.error_code);
-        let code = code.unwrap_or_else(|| panic!("{what}: code {}", answer.error_code));
+        let response = wire.produce("strict", bytes.clone(), 1);
+        let code = ErrorCode::from_code(response.error_code);
+        let code = code.unwrap_or_else(|| panic!("{what}: code {}", response.error_code));
         assert!(
             codes.contains(&code),
             "{what}: {code:?} {:?}",
-            answer.error_message
+            response.error_message
         );
-        assert_eq!(answer.base_offset, -1, "{what}");
+        assert_eq!(response.base_offset, -1, "{what}");
         assert_eq!(wire.log_end("strict"), 3, "{what}");
     }
     // As in Kafka, trailing bytes that are too few for a batch header are dropped.
@@ -146,7 +146,7 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     // With acks=0 there is no response to carry the error, so the connection is closed.
     let mut silent = Wire::connect(&node.address);
     silent.send(&produce("strict", all[5].1.clone(), 0), 9);
-    assert_eq!(silent.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(silent.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     assert_eq!(wire.log_end("strict"), 6);
     println!("bad batches: {} cases", all.len() + 3);
 }

@@ -13,7 +13,7 @@ use milena_protocol::{
 };
 
 use crate::node::{Home, Node};
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
 
 /// How long to wait for a request that may legitimately block, such as a JoinGroup.
 const A_MOMENT: Duration = Duration::from_millis(30);
@@ -121,7 +121,7 @@ fn frames_that_are_none_close_their_connection() {
             bad.push(frame(&whole[4..4 + cut]));
         }
         for bytes in &bad {
-            let outcome = sent(&address, bytes, ANSWER_WITHIN);
+            let outcome = sent(&address, bytes, RESPONSE_TIMEOUT);
             assert_eq!(outcome, Outcome::Closed, "{bytes:02x?}");
             cases += 1;
         }
@@ -129,7 +129,7 @@ fn frames_that_are_none_close_their_connection() {
         let mut wire = Wire::connect(&address);
         wire.send_raw(&whole[..10]);
         wire.finish();
-        assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+        assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
         cases += 1;
     }
     still_well(&home, &node, &mut bystander);
@@ -137,7 +137,7 @@ fn frames_that_are_none_close_their_connection() {
 }
 
 #[test]
-fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+fn an_unknown_version_of_api_versions_gets_a_version_0_response() {
     let home = Home::new();
     let node = home.start();
     let mut cases = 0;
@@ -146,13 +146,13 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
             let bytes = request(ApiKey::ApiVersions, version, b"\x04abc\x04def\0");
             let mut wire = Wire::connect(&address);
             wire.send_raw(&bytes);
-            let Outcome::Answered(frame) = wire.outcome(ANSWER_WITHIN) else {
+            let Outcome::Response(frame) = wire.outcome(RESPONSE_TIMEOUT) else {
                 panic!("version {version} is not answered");
             };
-            let answer = call::decode::<ApiVersionsRequest>(frame, 0).expect("version 0");
+            let response = call::decode::<ApiVersionsRequest>(frame, 0).expect("version 0");
             let refused = ErrorCode::UnsupportedVersion.code();
-            assert_eq!(answer.error_code, refused, "{version}");
-            let row = &answer.api_keys[0];
+            assert_eq!(response.error_code, refused, "{version}");
+            let row = &response.api_keys[0];
             assert_eq!((row.api_key, row.min_version, row.max_version), (18, 0, 5));
             assert!(
                 wire.is_served(),
@@ -184,7 +184,7 @@ fn bodies_cut_short_close_their_connection() {
                     };
                     let cut = prng.below(bound) as usize;
                     let bytes = request(api, version, &body[..cut]);
-                    let outcome = sent(&address, &bytes, ANSWER_WITHIN);
+                    let outcome = sent(&address, &bytes, RESPONSE_TIMEOUT);
                     let cut_at = format!("{api:?} v{version} cut at {cut} of {}", body.len());
                     // ApiVersions v0 to v2 have no body. From v3 on, an invalid body gets a response or closes the
                     // connection.
@@ -211,7 +211,7 @@ fn announced_lengths_reserve_nothing() {
     let node = home.start();
     let mut bystander = Wire::connect(&node.address);
     let mut prng = Prng::new(19);
-    let (mut cases, mut answered, mut waiting) = (0, 0, 0);
+    let (mut cases, mut responded, mut waiting) = (0, 0, 0);
     for (address, served) in listeners(&node) {
         for (api, version) in served {
             let codec = codec(api);
@@ -223,7 +223,7 @@ fn announced_lengths_reserve_nothing() {
                 bad.extend_from_slice(huge);
                 bad.extend_from_slice(&body[at..]);
                 match sent(&address, &request(api, version, &bad), A_MOMENT) {
-                    Outcome::Answered(_) => answered += 1,
+                    Outcome::Response(_) => responded += 1,
                     Outcome::Nothing => waiting += 1,
                     Outcome::Closed => {}
                 }
@@ -232,7 +232,7 @@ fn announced_lengths_reserve_nothing() {
         }
     }
     still_well(&home, &node, &mut bystander);
-    println!("huge lengths: {cases} cases, {answered} answered, {waiting} waiting");
+    println!("huge lengths: {cases} cases, {responded} answered, {waiting} waiting");
 }
 
 #[test]
@@ -241,7 +241,7 @@ fn random_requests_break_nothing() {
     let node = home.start();
     let mut bystander = Wire::connect(&node.address);
     let mut prng = Prng::new(20);
-    let (mut cases, mut answered) = (0, 0);
+    let (mut cases, mut responded) = (0, 0);
     let both = listeners(&node);
     let (address, served) = &both[0];
     for &(api, version) in served {
@@ -253,12 +253,12 @@ fn random_requests_break_nothing() {
                 body[at] ^= 1 << prng.below(8);
             }
             let outcome = sent(address, &request(api, version, &body), A_MOMENT);
-            answered += usize::from(matches!(outcome, Outcome::Answered(_)));
+            responded += usize::from(matches!(outcome, Outcome::Response(_)));
             cases += 1;
         }
     }
     still_well(&home, &node, &mut bystander);
-    println!("random requests: {cases} cases, {answered} answered at once");
+    println!("random requests: {cases} cases, {responded} answered at once");
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn frames_beyond_the_limit_are_not_waited_for() {
     let small = vec![0_u8; 64 * 1024];
     // Frames just above and far above the limit close the connection as soon as the length is read.
     for length in [1_048_577_i32, 100 << 20, i32::MAX] {
-        let outcome = sent(&node.address, &length.to_be_bytes(), ANSWER_WITHIN);
+        let outcome = sent(&node.address, &length.to_be_bytes(), RESPONSE_TIMEOUT);
         assert_eq!(outcome, Outcome::Closed, "{length}");
     }
     // Unfinished frames within the limit use only as much memory as was sent.
@@ -285,9 +285,9 @@ fn frames_beyond_the_limit_are_not_waited_for() {
     let queued = request(ApiKey::ApiVersions, 3, b"\x04raw\x021\0");
     eager.send_raw(&queued.repeat(500));
     for at in 0..500 {
-        let outcome = eager.outcome(ANSWER_WITHIN);
+        let outcome = eager.outcome(RESPONSE_TIMEOUT);
         assert!(
-            matches!(outcome, Outcome::Answered(_)),
+            matches!(outcome, Outcome::Response(_)),
             "the answer {at}: {outcome:?}"
         );
     }

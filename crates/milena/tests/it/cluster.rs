@@ -60,9 +60,9 @@ pub fn describe(address: &str) -> Described {
             partitions: vec![PartitionData::default()],
         }],
     };
-    let mut answer = Wire::connect(address).call(&request, 2);
-    assert_eq!(answer.error_code, 0);
-    answer.topics.remove(0).partitions.remove(0)
+    let mut response = Wire::connect(address).call(&request, 2);
+    assert_eq!(response.error_code, 0);
+    response.topics.remove(0).partitions.remove(0)
 }
 
 pub fn create(address: &str, topic: &str) -> i16 {

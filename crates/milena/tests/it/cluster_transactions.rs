@@ -24,8 +24,8 @@ fn coordinator_of(wire: &mut Wire, key_type: i8, key: &str) -> Option<i32> {
         coordinator_keys: vec![Str::copy(key)],
         ..Default::default()
     };
-    let answer = wire.call(&find, 4);
-    let found = &answer.coordinators[0];
+    let response = wire.call(&find, 4);
+    let found = &response.coordinators[0];
     (found.error_code == 0).then_some(found.node_id)
 }
 
@@ -54,8 +54,8 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
         timeout_ms: 20_000,
         ..CreateTopicsRequest::default()
     };
-    let answer = wire.call(&request, 7);
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    let response = wire.call(&request, 7);
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
 /// One combined node and two brokers. Their group coordinators have one, two and three threads.

@@ -66,8 +66,8 @@ fn round(wire: &mut Wire, topic: &str, keys: usize, value: Option<&str>) {
     let keys: Vec<String> = (0..keys).map(|key| key.to_string()).collect();
     let records: Vec<_> = keys.iter().map(|key| (Some(key.as_str()), value)).collect();
     let at = NOW + wire.log_end(topic) * ROUND_MS;
-    let answer = wire.produce(topic, keyed(&records, at), -1);
-    assert_eq!(answer.error_code, 0);
+    let response = wire.produce(topic, keyed(&records, at), -1);
+    assert_eq!(response.error_code, 0);
 }
 
 fn log_start(wire: &mut Wire, topic: &str) -> i64 {
@@ -97,8 +97,8 @@ fn read_all(wire: &mut Wire, topic: &str) -> Vec<(i64, String, Option<String>)> 
             }],
             ..FetchRequest::default()
         };
-        let answer = wire.call(&fetch, 17);
-        let data = &answer.responses[0].partitions[0];
+        let response = wire.call(&fetch, 17);
+        let data = &response.responses[0].partitions[0];
         assert_eq!(data.error_code, 0);
         let Some(Records::Bytes(bytes)) = &data.records else {
             panic!("no records at {offset} of {end}");
@@ -479,8 +479,8 @@ fn committed(wire: &mut Wire) -> i64 {
         }],
         ..OffsetFetchRequest::default()
     };
-    let answer = wire.call(&request, 8);
-    let group = &answer.groups[0];
+    let response = wire.call(&request, 8);
+    let group = &response.groups[0];
     match group.error_code {
         0 => group.topics[0].partitions[0].committed_offset,
         _ => -1,

@@ -34,9 +34,9 @@ fn described(wire: &mut Wire, topic: &str, key: &str) -> (Option<String>, i8) {
         }],
         ..DescribeConfigsRequest::default()
     };
-    let answer = wire.call(&request, 4);
-    assert_eq!(answer.results[0].error_code, 0);
-    let config = &answer.results[0].configs[0];
+    let response = wire.call(&request, 4);
+    assert_eq!(response.results[0].error_code, 0);
+    let config = &response.results[0].configs[0];
     (
         config.value.as_ref().map(|v| v.to_string()),
         config.config_source,
@@ -58,8 +58,8 @@ fn header_at(wire: &mut Wire, topic: &str, offset: i64) -> BatchHeader {
         }],
         ..FetchRequest::default()
     };
-    let answer = wire.call(&fetch, 17);
-    let data = &answer.responses[0].partitions[0];
+    let response = wire.call(&fetch, 17);
+    let data = &response.responses[0].partitions[0];
     assert_eq!(data.error_code, 0);
     let Some(Records::Bytes(bytes)) = &data.records else {
         panic!("no records at {offset}");
@@ -104,9 +104,9 @@ fn changed_configs_rule_the_next_produce() {
     ] {
         assert_eq!(alter(&mut wire, "ruled", "compression.type", Some(name)), 0);
         home.within(EFFECT_WITHIN, name, || {
-            let answer = wire.produce("ruled", records.clone(), -1);
-            assert_eq!(answer.error_code, 0);
-            header_at(&mut wire, "ruled", answer.base_offset).compression() == Ok(codec)
+            let response = wire.produce("ruled", records.clone(), -1);
+            assert_eq!(response.error_code, 0);
+            header_at(&mut wire, "ruled", response.base_offset).compression() == Ok(codec)
         });
         codecs += 1;
     }
@@ -117,13 +117,13 @@ fn changed_configs_rule_the_next_produce() {
         0
     );
     home.within(EFFECT_WITHIN, "message.timestamp.type", || {
-        let answer = wire.produce("ruled", records.clone(), -1);
-        let header = header_at(&mut wire, "ruled", answer.base_offset);
+        let response = wire.produce("ruled", records.clone(), -1);
+        let header = header_at(&mut wire, "ruled", response.base_offset);
         let by_log = header.timestamp_type() == TimestampType::LogAppendTime;
-        assert_eq!(by_log, answer.log_append_time_ms > NOW);
+        assert_eq!(by_log, response.log_append_time_ms > NOW);
         assert_eq!(
             by_log,
-            header.max_timestamp().0 == answer.log_append_time_ms
+            header.max_timestamp().0 == response.log_append_time_ms
         );
         by_log
     });
@@ -269,8 +269,8 @@ fn a_key_is_set_once_and_to_a_value() {
                 }],
                 ..Default::default()
             };
-            let answer = wire.call(&request, 1);
-            let one = &answer.responses[0];
+            let response = wire.call(&request, 1);
+            let one = &response.responses[0];
             let why = one.error_message.as_deref().unwrap_or_default();
             assert_eq!(
                 (one.error_code, why.strip_suffix(key).unwrap_or(why)),
@@ -288,9 +288,9 @@ fn a_key_is_set_once_and_to_a_value() {
                 }],
                 ..Default::default()
             };
-            let answer = wire.call(&request, 2);
+            let response = wire.call(&request, 2);
             assert_eq!(
-                answer.responses[0].error_code, invalid,
+                response.responses[0].error_code, invalid,
                 "{kind} {entries:?}"
             );
         }

@@ -12,7 +12,7 @@ use milena_testkit::free_ports;
 use crate::cluster::{self, static_voters, until};
 use crate::node::{Home, TIMEOUT};
 use crate::tools::tool;
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
 
 const BROWSER: &str = "192.0.2.7";
 
@@ -156,7 +156,7 @@ fn an_address_that_no_broker_signed_closes_the_connection() {
         };
         let mut wire = Wire::connect(&node.address);
         wire.send(&request, 4);
-        assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+        assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     }
     home.wait_for_log("not signed by a registered broker");
 }

@@ -69,10 +69,10 @@ struct Group {
 impl Group {
     fn beat(&mut self) {
         for member in &mut self.members {
-            let answer = self.wire.call(&member.request(self.topic), 1);
-            assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-            member.epoch = answer.member_epoch;
-            if let Some(assignment) = answer.assignment {
+            let response = self.wire.call(&member.request(self.topic), 1);
+            assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+            member.epoch = response.member_epoch;
+            if let Some(assignment) = response.assignment {
                 let topics = assignment.topic_partitions.into_iter();
                 member.owned = topics.flat_map(|topic| topic.partitions).collect();
             }
@@ -129,8 +129,8 @@ fn coordinator_serves(wire: &mut Wire) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let _ = wire.call(&find, 4);
-        let answer = wire.call(&describe, 1);
-        if answer.groups[0].error_code == ErrorCode::GroupIdNotFound.code() {
+        let response = wire.call(&describe, 1);
+        if response.groups[0].error_code == ErrorCode::GroupIdNotFound.code() {
             return;
         }
         assert!(Instant::now() < deadline, "the coordinator does not serve");
@@ -251,7 +251,7 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
     let first = join(&mut wire, "a", None);
     assert_eq!(first.error_code, 0, "{:?}", first.error_message);
     assert_eq!(first.heartbeat_interval_ms, 100);
-    let refused = |answer: ConsumerGroupHeartbeatResponse| answer.error_code;
+    let refused = |response: ConsumerGroupHeartbeatResponse| response.error_code;
     let full = join(&mut wire, "b", None);
     assert_eq!(refused(full), ErrorCode::GroupMaxSizeReached.code());
     let unknown = join(&mut wire, "a", Some("uniform"));

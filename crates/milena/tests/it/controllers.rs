@@ -69,9 +69,9 @@ fn create_until(address: &str, stop: &AtomicBool) -> (Vec<String>, Duration) {
         }
         let name = format!("t{at}");
         let begun = Instant::now();
-        let answer = wire.call(&request(&name, 1), 7);
+        let response = wire.call(&request(&name, 1), 7);
         longest = longest.max(begun.elapsed());
-        if answer.topics[0].error_code == 0 {
+        if response.topics[0].error_code == 0 {
             acked.push(name);
         }
         thread::sleep(Duration::from_millis(10));
@@ -84,8 +84,8 @@ fn topics(address: &str) -> BTreeSet<String> {
         topics: None,
         ..MetadataRequest::default()
     };
-    let answer = Wire::connect(address).call(&request, 12);
-    let names = answer.topics.into_iter().filter_map(|topic| topic.name);
+    let response = Wire::connect(address).call(&request, 12);
+    let names = response.topics.into_iter().filter_map(|topic| topic.name);
     names.map(|name| name.to_string()).collect()
 }
 
@@ -176,8 +176,8 @@ fn what_several_nodes_refuse() {
     let mut nodes = start(&homes);
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
     let mut wire = Wire::connect(&broker);
-    let answer = wire.call(&request("wide", 3), 7);
-    let refused = &answer.topics[0];
+    let response = wire.call(&request("wide", 3), 7);
+    let refused = &response.topics[0];
     assert_eq!(
         code(refused.error_code),
         ErrorCode::InvalidReplicationFactor

@@ -14,7 +14,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
 use crate::node::Home;
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions, batch, produce};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
 
 const NOW: i64 = 1_700_000_000_000;
 
@@ -118,11 +118,11 @@ fn waiting_and_then(end: impl FnOnce(&mut Wire)) {
     wire.send(&fetch, 18);
     end(&mut wire);
     assert!(bytes(only(&wire.receive::<FetchRequest>(18))).is_empty());
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 }
 
 #[test]
-fn a_waiting_fetch_is_answered_before_its_connection_ends() {
+fn a_waiting_fetch_gets_its_response_before_the_connection_closes() {
     waiting_and_then(|wire| {
         // Closing the connection is the only way to report a failed acks=0 produce.
         wire.send(&produce("unknown", batch(&[b"v"], NOW, Codec::NONE), 0), 9);
@@ -354,8 +354,8 @@ fn delete_before(wire: &mut Wire, offset: i64) -> (i16, i64) {
         }],
         timeout_ms: 5000,
     };
-    let answer = wire.call(&request, 2);
-    let found = &answer.topics[0].partitions[0];
+    let response = wire.call(&request, 2);
+    let found = &response.topics[0].partitions[0];
     (found.error_code, found.low_watermark)
 }
 
@@ -426,8 +426,8 @@ fn sequences_are_kept_over_a_kill() {
     let id = given.producer_id;
     assert_ne!(wire.call(&without_transactions, 5).producer_id, id);
     let send = |wire: &mut Wire, epoch, sequence| {
-        let answer = wire.produce("sequences", sequenced(id, epoch, sequence), -1);
-        (answer.error_code, answer.base_offset)
+        let response = wire.produce("sequences", sequenced(id, epoch, sequence), -1);
+        (response.error_code, response.base_offset)
     };
     for sequence in 0..3 {
         assert_eq!(send(&mut wire, 0, sequence), (0, i64::from(sequence)));

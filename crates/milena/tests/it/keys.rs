@@ -92,7 +92,7 @@ fn kilobyte(timestamp: i64) -> bytes::Bytes {
 }
 
 #[test]
-fn requests_and_answers_have_bounds() {
+fn requests_and_responses_have_size_limits() {
     let home = Home::new()
         .with("message.max.bytes", "2000")
         .with("fetch.max.bytes", "2500")
@@ -154,9 +154,9 @@ fn topics_come_and_go_only_where_that_is_allowed() {
         timeout_ms: 10_000,
         ..DeleteTopicsRequest::default()
     };
-    let answer = wire.call(&request, 6);
+    let response = wire.call(&request, 6);
     let disabled = ErrorCode::TopicDeletionDisabled.code();
-    assert_eq!(answer.responses[0].error_code, disabled);
+    assert_eq!(response.responses[0].error_code, disabled);
     assert_eq!(wire.log_end("kept"), 0);
     drop(node);
     let home = Home::new().with("auto.create.topics.enable", "true");
@@ -182,8 +182,8 @@ fn clients_are_told_the_advertised_address_and_rack() {
     assert_eq!(node.address, "kafka.example:19092");
     let mut wire = Wire::connect(&local);
     home.within(SOON, "it registers", || {
-        let answer = metadata(&mut wire, "any");
-        answer.brokers.first().is_some_and(|broker| {
+        let response = metadata(&mut wire, "any");
+        response.brokers.first().is_some_and(|broker| {
             let rack = broker.rack.as_ref().map(|rack| rack.to_string());
             (broker.host.as_str(), broker.port) == ("kafka.example", 19092)
                 && rack.as_deref() == Some("rack-7")
@@ -252,7 +252,7 @@ fn the_only_listener_has_the_limit_too() {
     let within = Duration::from_millis(300);
     assert_eq!(second.outcome(within), Outcome::Nothing);
     drop(first);
-    assert!(matches!(second.outcome(SOON), Outcome::Answered(_)));
+    assert!(matches!(second.outcome(SOON), Outcome::Response(_)));
 }
 
 /// A client that sends only the length of a large request blocks other large requests, but nothing else.
@@ -279,9 +279,9 @@ fn requests_under_way_take_no_more_memory_than_they_may() {
         &produce("t", batch(&[&[b'x'; 10_000]], now_ms(), Codec::NONE), 1),
         9,
     );
-    assert!(matches!(small.outcome(SOON), Outcome::Answered(_)));
+    assert!(matches!(small.outcome(SOON), Outcome::Response(_)));
     drop(silent);
-    assert!(matches!(waiting.outcome(SOON), Outcome::Answered(_)));
+    assert!(matches!(waiting.outcome(SOON), Outcome::Response(_)));
     node.stop();
 }
 
@@ -362,8 +362,8 @@ fn times_of_records_are_checked_or_replaced() {
     let invalid = ErrorCode::InvalidTimestamp.code();
     for (away, code) in [(-HOUR_MS, invalid), (HOUR_MS, invalid), (0, 0)] {
         let records = kilobyte(now_ms() + away);
-        let answer = wire.produce("checked", records.clone(), -1);
-        assert_eq!(answer.error_code, code, "{away}");
+        let response = wire.produce("checked", records.clone(), -1);
+        assert_eq!(response.error_code, code, "{away}");
         assert_eq!(wire.produce("lenient", records, -1).error_code, 0);
     }
     drop(node);
@@ -372,9 +372,9 @@ fn times_of_records_are_checked_or_replaced() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("stamped", 1, &[]);
     let before = now_ms();
-    let answer = wire.produce("stamped", kilobyte(before - HOUR_MS), -1);
-    assert_eq!(answer.error_code, 0);
-    assert!(answer.log_append_time_ms >= before);
+    let response = wire.produce("stamped", kilobyte(before - HOUR_MS), -1);
+    assert_eq!(response.error_code, 0);
+    assert!(response.log_append_time_ms >= before);
 }
 
 #[test]
@@ -475,8 +475,8 @@ fn files_of_deleted_segments_stay_for_a_while() {
             }],
             timeout_ms: 10_000,
         };
-        let answer = wire.call(&request, 2);
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+        let response = wire.call(&request, 2);
+        assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
     // Trigger a retention check, which deletes the segments before the log start offset.
     node.stop();

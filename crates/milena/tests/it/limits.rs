@@ -4,7 +4,7 @@ use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, A
 use milena_protocol::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
 
 use crate::node::Home;
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
 
 #[test]
 fn those_idle_for_longest_go_where_fewer_connections_are_allowed() {
@@ -30,7 +30,7 @@ fn those_idle_for_longest_go_where_fewer_connections_are_allowed() {
     };
     assert_eq!(wires[2].call(&request, 1).responses[0].error_code, 0);
     for place in [3, 0] {
-        assert_eq!(wires[place].outcome(ANSWER_WITHIN), Outcome::Closed);
+        assert_eq!(wires[place].outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     }
     for place in [4, 1, 2] {
         wires[place].call(&ApiVersionsRequest::default(), 0);

@@ -67,17 +67,17 @@ pub fn alter(address: &str, topic: &str, partition: i32, dir: &Path) -> i16 {
             }],
         }],
     };
-    let answer = Wire::connect(address).call(&request, 2);
-    answer.results[0].partitions[0].error_code
+    let response = Wire::connect(address).call(&request, 2);
+    response.results[0].partitions[0].error_code
 }
 
 /// Describes the topic's partition 0 in a directory, according to the broker.
 fn lies(address: &str, topic: &str, dir: &Path) -> Option<DescribeLogDirsPartition> {
     let request = DescribeLogDirsRequest { topics: None };
-    let mut answer = Wire::connect(address).call(&request, 4);
+    let mut response = Wire::connect(address).call(&request, 4);
     let path = dir.display().to_string();
-    answer.results.retain(|result| *result.log_dir == *path);
-    let topics = answer.results.remove(0).topics.into_iter();
+    response.results.retain(|result| *result.log_dir == *path);
+    let topics = response.results.remove(0).topics.into_iter();
     let mut partitions = topics
         .filter(|t| *t.name == *topic)
         .flat_map(|t| t.partitions);
@@ -251,8 +251,8 @@ fn a_move_can_be_watched_and_cancelled() {
         timeout_ms: 10_000,
         ..DeleteTopicsRequest::default()
     };
-    let answer = Wire::connect(&node.address).call(&request, 6);
-    assert_eq!(answer.responses[0].error_code, 0);
+    let response = Wire::connect(&node.address).call(&request, 6);
+    assert_eq!(response.responses[0].error_code, 0);
     until("no directory is left", || {
         let left = [names(from, &name), names(to, &name)];
         left.concat().is_empty().then_some(())
@@ -324,8 +324,8 @@ fn directories_are_chosen_and_refused() {
     cordon(&first.display().to_string());
     let is_cordoned = || {
         let request = DescribeLogDirsRequest { topics: None };
-        let answer = Wire::connect(address).call(&request, 5);
-        let cordoned = answer.results.iter().filter(|dir| dir.is_cordoned);
+        let response = Wire::connect(address).call(&request, 5);
+        let cordoned = response.results.iter().filter(|dir| dir.is_cordoned);
         cordoned.count()
     };
     until("one is cordoned", || (is_cordoned() == 1).then_some(()));

@@ -12,7 +12,7 @@ use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::node::{Home, Node};
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node \
                      password=node-pw user_node=node-pw user_alice=alice-pw;";
@@ -40,9 +40,9 @@ fn handshake(wire: &mut Wire, mechanism: &str, version: i16) -> Option<ErrorCode
     let request = SaslHandshakeRequest {
         mechanism: mechanism.to_owned().into(),
     };
-    let answer = wire.call(&request, version);
-    assert_eq!(answer.mechanisms, [PLAIN]);
-    ErrorCode::from_code(answer.error_code)
+    let response = wire.call(&request, version);
+    assert_eq!(response.mechanisms, [PLAIN]);
+    ErrorCode::from_code(response.error_code)
 }
 
 fn message(text: &'static str) -> SaslAuthenticateRequest {
@@ -81,23 +81,23 @@ fn nothing_is_served_before_a_login() {
     let mut wire = connect(&node);
     wire.call(&ApiVersionsRequest::default(), 0);
     wire.send(&MetadataRequest::default(), 1);
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 
     // Like any other request, ApiVersions closes the connection if the session does not accept it.
     let mut wire = connect(&node);
     assert_eq!(handshake(&mut wire, PLAIN, 1), Some(ErrorCode::None));
     wire.send(&ApiVersionsRequest::default(), 0);
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 
     // An unauthenticated client may not send a frame as large as a produce request.
     let mut wire = connect(&node);
     wire.send_raw(&(1_i32 << 20).to_be_bytes());
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 
     let mut wire = connect(&node);
     let code = handshake(&mut wire, GSSAPI, 1);
     assert_eq!(code, Some(ErrorCode::UnsupportedSaslMechanism));
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 
     let mut wire = connect(&node);
     assert_eq!(handshake(&mut wire, PLAIN, 1), Some(ErrorCode::None));
@@ -106,7 +106,7 @@ fn nothing_is_served_before_a_login() {
         refused.error_code,
         ErrorCode::SaslAuthenticationFailed.code()
     );
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 
     let mut wire = connect(&node);
     assert_eq!(handshake(&mut wire, PLAIN, 1), Some(ErrorCode::None));
@@ -125,15 +125,15 @@ fn old_clients_log_in_without_requests_around_their_messages() {
     assert_eq!(handshake(&mut wire, PLAIN, 0), Some(ErrorCode::None));
     wire.send_raw(&frame("\0alice\0alice-pw"));
     assert_eq!(
-        wire.outcome(ANSWER_WITHIN),
-        Outcome::Answered(Default::default())
+        wire.outcome(RESPONSE_TIMEOUT),
+        Outcome::Response(Default::default())
     );
     assert_eq!(wire.call(&MetadataRequest::default(), 1).brokers.len(), 1);
 
     let mut wire = Wire::connect(&node.address);
     assert_eq!(handshake(&mut wire, PLAIN, 0), Some(ErrorCode::None));
     wire.send_raw(&frame("\0alice\0wrong"));
-    assert_eq!(wire.outcome(ANSWER_WITHIN), Outcome::Closed);
+    assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
 }
 
 #[test]

@@ -31,8 +31,8 @@ fn create(address: &str, topics: Vec<CreatableTopic>) -> Vec<ErrorCode> {
         timeout_ms: 20_000,
         ..CreateTopicsRequest::default()
     };
-    let answer = Wire::connect(address).call(&request, 7);
-    let codes = answer.topics.iter().map(|topic| topic.error_code);
+    let response = Wire::connect(address).call(&request, 7);
+    let codes = response.topics.iter().map(|topic| topic.error_code);
     codes
         .map(|code| ErrorCode::from_code(code).expect("a known code"))
         .collect()
@@ -53,8 +53,8 @@ fn leader(address: &str, name: &str) -> Option<i32> {
         topics: None,
         ..MetadataRequest::default()
     };
-    let answer = Wire::try_connect(address)?.try_call(&request, 12)?;
-    let mut topics = answer.topics.iter();
+    let response = Wire::try_connect(address)?.try_call(&request, 12)?;
+    let mut topics = response.topics.iter();
     let topic = topics.find(|topic| topic.name.as_deref() == Some(name))?;
     let leader = topic.partitions.first()?.leader_id;
     (leader >= 0).then_some(leader)

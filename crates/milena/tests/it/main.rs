@@ -2,7 +2,7 @@
 //! loopback, ephemeral ports and temporary directories, and every wait has a timeout.
 
 mod admin;
-mod answers;
+mod responses;
 mod auto_creation;
 mod bad_batches;
 mod bad_input;

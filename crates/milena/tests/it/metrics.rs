@@ -21,9 +21,9 @@ pub fn get(address: &str, path: &str, headers: &str) -> (u16, String) {
     stream.set_read_timeout(Some(TIMEOUT)).expect("a time-out");
     let request = format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("it is sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it is answered");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("it is answered");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
     let status = head.split(' ').nth(1).expect("a status");
     (status.parse().expect("a number"), body.to_owned())
 }

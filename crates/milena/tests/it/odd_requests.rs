@@ -19,7 +19,7 @@ use milena_records::Codec;
 use milena_testkit::free_ports;
 
 use crate::node::Home;
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire, batch, produce};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
 
 /// INVALID_REQUEST.
 const INVALID: i16 = 42;
@@ -39,8 +39,8 @@ fn a_version_refuses_what_only_later_ones_know() {
         ..Default::default()
     };
     let told = [10, 11, 12].map(|version| {
-        let answer = wire.call(&by_id, version);
-        (answer.topics[0].error_code, answer.brokers.len())
+        let response = wire.call(&by_id, version);
+        (response.topics[0].error_code, response.brokers.len())
     });
     let unknown = ErrorCode::UnknownTopicId.code();
     assert_eq!(told, [(INVALID, 0), (INVALID, 0), (unknown, 1)]);
@@ -66,7 +66,7 @@ fn a_version_refuses_what_only_later_ones_know() {
 }
 
 #[test]
-fn what_is_named_twice_is_answered_once() {
+fn duplicate_request_entries_get_one_response_entry() {
     let home = Home::new();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -100,8 +100,8 @@ fn what_is_named_twice_is_answered_once() {
         ],
         ..Default::default()
     };
-    let answer = wire.call(&offsets, 7);
-    let codes: Vec<Vec<i16>> = answer
+    let response = wire.call(&offsets, 7);
+    let codes: Vec<Vec<i16>> = response
         .topics
         .iter()
         .map(|topic| topic.partitions.iter().map(|p| p.error_code).collect())
@@ -145,8 +145,8 @@ fn a_resource_that_is_altered_twice_is_altered_by_neither() {
         resources: ["t", "u", "t"].map(alter).into(),
         validate_only: false,
     };
-    let answer = wire.call(&replaced, 2);
-    let mut told: Vec<_> = answer
+    let response = wire.call(&replaced, 2);
+    let mut told: Vec<_> = response
         .responses
         .iter()
         .map(|resource| (resource.resource_name.to_string(), resource.error_code))
@@ -172,8 +172,8 @@ fn a_cursor_that_stands_at_none_of_the_topics_is_refused_for_each() {
                 partition_index,
             }),
         };
-        let answer = wire.call(&request, 0);
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = wire.call(&request, 0);
+        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         assert_eq!(codes, [INVALID; 2], "{topic_name}-{partition_index}");
     }
 }
@@ -189,21 +189,21 @@ fn a_response_does_not_wait_for_the_rest_of_the_next_request() {
     let frames = [0, 1, 2, 3, 4, 5, 6].map(|id| call::encode(&request, 9, id, None).unwrap());
     let (stream, length) = (frames.concat(), frames[0].len());
     // Each write ends within a request, and the last one is followed by the end of the stream.
-    let (mut sent, mut answered) = (0, 0);
+    let (mut sent, mut responses) = (0, 0);
     for end in [length + 4, 3 * length + 20_000, 7 * length - 1] {
         wire.send_raw(&stream[sent..end]);
         sent = end;
         if end == stream.len() - 1 {
             wire.finish();
         }
-        while answered < end / length {
-            let Outcome::Answered(frame) = wire.outcome(ANSWER_WITHIN) else {
-                panic!("request {answered} has no response");
+        while responses < end / length {
+            let Outcome::Response(frame) = wire.outcome(RESPONSE_TIMEOUT) else {
+                panic!("request {responses} has no response");
             };
-            assert_eq!(call::correlation_id(&frame), Some(answered as i32));
-            answered += 1;
+            assert_eq!(call::correlation_id(&frame), Some(responses as i32));
+            responses += 1;
         }
     }
-    assert!(matches!(wire.outcome(ANSWER_WITHIN), Outcome::Closed));
+    assert!(matches!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed));
     assert_eq!(Wire::connect(&node.address).log_end("t"), 6);
 }

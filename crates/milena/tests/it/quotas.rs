@@ -45,16 +45,16 @@ fn quotas(wire: &mut Wire, filter: &[Part], strict: bool) -> String {
         components: filter.iter().map(component).collect(),
         strict,
     };
-    let answer = wire.call(&request, 1);
-    if answer.error_code != 0 {
-        assert_eq!(answer.entries, None);
-        return ErrorCode::from_code(answer.error_code)
+    let response = wire.call(&request, 1);
+    if response.error_code != 0 {
+        assert_eq!(response.entries, None);
+        return ErrorCode::from_code(response.error_code)
             .unwrap()
             .name()
             .to_owned();
     }
     let mut lines = Vec::new();
-    for entry in answer.entries.unwrap() {
+    for entry in response.entries.unwrap() {
         let part = &entry.entity[0];
         let name = part.entity_name.as_deref().unwrap_or("<default>");
         let values = entry

@@ -20,8 +20,8 @@ fn fill(wire: &mut Wire) {
     for index in 0..20 {
         let values: [&[u8]; 2] = [&[b'v'; 5000], b"two"];
         let records = batch(&values, NOW + index * 1000, Codec::NONE);
-        let answer = wire.produce("kept", records, -1);
-        assert_eq!((answer.error_code, answer.base_offset), (0, 2 * index));
+        let response = wire.produce("kept", records, -1);
+        assert_eq!((response.error_code, response.base_offset), (0, 2 * index));
     }
 }
 
@@ -32,8 +32,8 @@ fn assert_whole(wire: &mut Wire) {
         assert_eq!(found, (0, NOW + index * 1000, 2 * index));
     }
     let next = batch(&[b"next"], NOW, Codec::NONE);
-    let answer = wire.produce("kept", next, -1);
-    assert_eq!((answer.error_code, answer.base_offset), (0, 40));
+    let response = wire.produce("kept", next, -1);
+    assert_eq!((response.error_code, response.base_offset), (0, 40));
 }
 
 #[test]
@@ -113,8 +113,8 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
                     wire.create_topic(topic, 1, &[]);
                 }
             }
-            let answer = wire.produce(topics[asked], batch(&[b"x"], NOW, Codec::NONE), -1);
-            assert_eq!((answer.error_code, answer.base_offset), (0, ends[asked]));
+            let response = wire.produce(topics[asked], batch(&[b"x"], NOW, Codec::NONE), -1);
+            assert_eq!((response.error_code, response.base_offset), (0, ends[asked]));
             ends[asked] += 1;
             if waits {
                 let is_open = || home.log()[logged..].contains("all logs are open");
@@ -166,8 +166,8 @@ fn topics_and_configs_outlive_a_kill() {
         }
         let topic = format!("round-{round}");
         wire.create_topic(&topic, 1, &[]);
-        let answer = wire.produce(&topic, batch(&[b"x"], NOW, Codec::NONE), -1);
-        assert_eq!(answer.error_code, 0);
+        let response = wire.produce(&topic, batch(&[b"x"], NOW, Codec::NONE), -1);
+        assert_eq!(response.error_code, 0);
         node.kill();
     }
     println!("recovery: 3 kills");
@@ -194,16 +194,16 @@ fn early_clients_wait_until_the_broker_is_one() {
     }
     let mut wire = Wire::connect(&address);
     let request = MetadataRequest::default();
-    let mut answers = 0;
+    let mut responses = 0;
     let node = thread::scope(|scope| {
         let ready = scope.spawn(|| starting.wait_ready());
-        while !ready.is_finished() || answers == 0 {
-            let answer = wire.call(&request, 12);
-            assert_eq!(answer.brokers.len(), 1, "answer {answers}");
-            answers += 1;
+        while !ready.is_finished() || responses == 0 {
+            let response = wire.call(&request, 12);
+            assert_eq!(response.brokers.len(), 1, "answer {responses}");
+            responses += 1;
         }
         ready.join().unwrap()
     });
-    println!("{answers} answers name the broker");
+    println!("{responses} answers name the broker");
     node.stop();
 }

@@ -20,8 +20,8 @@ const STARTS: &str = "log-start-offset-checkpoint";
 
 fn write(wire: &mut Wire, count: i64) {
     for index in 0..count {
-        let answer = wire.produce(TOPIC, batch(&[b"v"], NOW, Codec::NONE), -1);
-        assert_eq!((answer.error_code, answer.base_offset), (0, index));
+        let response = wire.produce(TOPIC, batch(&[b"v"], NOW, Codec::NONE), -1);
+        assert_eq!((response.error_code, response.base_offset), (0, index));
     }
 }
 

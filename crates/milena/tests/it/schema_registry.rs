@@ -156,8 +156,8 @@ fn it_is_read_only_on_an_unsafe_topic_and_beside_another_registry() {
     });
     let mut fields = (0..).map(|n| format!("f{n}"));
     let refusal = until("it refuses", || {
-        let answer = register(port, "s", "", &fields.next()?);
-        (answer["error_code"] == 42205).then_some(answer)
+        let response = register(port, "s", "", &fields.next()?);
+        (response["error_code"] == 42205).then_some(response)
     });
     assert!(
         refusal

@@ -44,12 +44,12 @@ fn beat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatRespons
     };
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let answer = wire.call(&request, 1);
-        let code = ErrorCode::from_code(answer.error_code);
+        let response = wire.call(&request, 1);
+        let code = ErrorCode::from_code(response.error_code);
         if !code.is_some_and(ErrorCode::is_retriable) {
-            return answer;
+            return response;
         }
-        assert!(Instant::now() < deadline, "{:?}", answer.error_message);
+        assert!(Instant::now() < deadline, "{:?}", response.error_message);
         thread::sleep(Duration::from_millis(20));
     }
 }

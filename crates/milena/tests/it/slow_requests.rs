@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use milena_records::{Codec, Compression};
 
 use crate::node::Home;
-use crate::wire::{ANSWER_WITHIN, Wire, api_versions, batch};
+use crate::wire::{RESPONSE_TIMEOUT, Wire, api_versions, batch};
 
 const CLIENTS: usize = 6;
 const ROUNDS_MAX: usize = 100;
@@ -28,7 +28,7 @@ fn keep_asking(address: &str, responses: &AtomicU64, has_ended: &AtomicBool) {
 /// The watchdog: whether every client receives a further response. No slow request is sent meanwhile, since that could
 /// free a connection again.
 fn all_advance(responses: &[AtomicU64]) -> bool {
-    let deadline = Instant::now() + ANSWER_WITHIN;
+    let deadline = Instant::now() + RESPONSE_TIMEOUT;
     responses.iter().all(|count| {
         // The first response may already have been in flight.
         let expected = count.load(Ordering::Relaxed) + 2;

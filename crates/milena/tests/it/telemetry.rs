@@ -18,7 +18,7 @@ use crate::tools::tool;
 
 /// Settings that a user would bring from a Java deployment.
 #[test]
-fn what_belongs_to_java_is_answered_by_a_line_each_and_lines_can_be_json() {
+fn java_only_settings_get_one_warning_each_in_a_json_log() {
     const REPORTER: &str =
         "com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter";
     let home = Home::new()
@@ -45,14 +45,14 @@ fn what_belongs_to_java_is_answered_by_a_line_each_and_lines_can_be_json() {
 type Request = (String, Vec<u8>);
 
 /// Starts a collector that returns these responses in order and then repeats the last one.
-fn collector(answers: &'static [&'static str]) -> (String, Receiver<Request>) {
+fn collector(responses: &'static [&'static str]) -> (String, Receiver<Request>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     let (told, hears) = channel();
     thread::spawn(move || {
         for (at, stream) in listener.incoming().enumerate() {
-            let answer = answers[at.min(answers.len() - 1)];
-            if stream.is_ok_and(|stream| take(stream, answer, &told).is_err()) {
+            let response = responses[at.min(responses.len() - 1)];
+            if stream.is_ok_and(|stream| take(stream, response, &told).is_err()) {
                 return;
             }
         }
@@ -60,7 +60,7 @@ fn collector(answers: &'static [&'static str]) -> (String, Receiver<Request>) {
     (address, hears)
 }
 
-fn take(stream: TcpStream, answer: &str, told: &Sender<Request>) -> Result<(), ()> {
+fn take(stream: TcpStream, response: &str, told: &Sender<Request>) -> Result<(), ()> {
     let mut reader = BufReader::new(stream);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
@@ -73,10 +73,10 @@ fn take(stream: TcpStream, answer: &str, told: &Sender<Request>) -> Result<(), (
         .find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.expect("a length").parse().expect("a number")];
     reader.read_exact(&mut body).expect("a body");
-    let answer = format!("HTTP/1.1 {answer}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
+    let response = format!("HTTP/1.1 {response}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
     reader
         .into_inner()
-        .write_all(answer.as_bytes())
+        .write_all(response.as_bytes())
         .expect("it is written");
     told.send((head, body)).map_err(drop)
 }
@@ -146,8 +146,8 @@ fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
         "307 Elsewhere\r\nLocation: http://{}/",
         other.local_addr().expect("an address")
     );
-    let answers: &'static [&'static str] = vec![&*elsewhere.leak(), "400 No"].leak();
-    let (address, requests) = collector(answers);
+    let responses: &'static [&'static str] = vec![&*elsewhere.leak(), "400 No"].leak();
+    let (address, requests) = collector(responses);
     let endpoint = format!("http://{address}/in");
     let home = Home::new()
         .with_variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", &endpoint)

@@ -16,7 +16,7 @@ use rustls::{ClientConnection, StreamOwned};
 
 use crate::fetching::{Topic, bytes, only};
 use crate::node::{Home, TIMEOUT};
-use crate::wire::{ANSWER_WITHIN, Outcome, Wire, api_versions, batch, produce};
+use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
 
 /// `ResourceType.BROKER`.
 const BROKER: i8 = 4;
@@ -105,8 +105,8 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
         assert_eq!(wire.produce("t", records, -1).error_code, 0);
         sent.push(large);
     }
-    let answer = wire.call(&topic.fetch(&[(0, 0)]), 16);
-    let fetched = bytes(only(&answer));
+    let response = wire.call(&topic.fetch(&[(0, 0)]), 16);
+    let fetched = bytes(only(&response));
     for value in sent {
         assert!(fetched.windows(value.len()).any(|part| part == value));
     }
@@ -146,7 +146,7 @@ fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
     }
     wire.send_raw(&requests);
     for partition in 0..sizes.len() as i32 {
-        let Outcome::Answered(frame) = wire.outcome(ANSWER_WITHIN) else {
+        let Outcome::Response(frame) = wire.outcome(RESPONSE_TIMEOUT) else {
             panic!("request {partition} has no response");
         };
         assert_eq!(call::correlation_id(&frame), Some(partition));

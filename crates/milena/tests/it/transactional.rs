@@ -86,8 +86,8 @@ impl Producer {
                 ..Default::default()
             };
             eventually("a coordinator", || {
-                let answer = wire.call(&find, 4);
-                (answer.coordinators[0].error_code == 0).then_some(())
+                let response = wire.call(&find, 4);
+                (response.coordinators[0].error_code == 0).then_some(())
             });
         }
         drop(wire);
@@ -133,8 +133,8 @@ impl Producer {
             ..Default::default()
         };
         eventually("an added partition", || {
-            let answer = self.coordinator.call(&request, 3);
-            let topics = answer.results_by_topic_v3_and_below;
+            let response = self.coordinator.call(&request, 3);
+            let topics = response.results_by_topic_v3_and_below;
             let code = topics[0].results_by_partition[0].partition_error_code;
             (!is_temporary(code)).then_some(code)
         })
@@ -146,11 +146,11 @@ impl Producer {
         let at = *sequence;
         *sequence += 1;
         let records = batch(self.id, self.epoch, at, value);
-        let answer = self.produce(topic, records);
-        if answer.error_code != 0 {
+        let response = self.produce(topic, records);
+        if response.error_code != 0 {
             *self.sequences.get_mut(topic).expect("it is there") = at;
         }
-        answer
+        response
     }
 
     pub fn produce(&mut self, topic: &str, records: Bytes) -> PartitionProduceResponse {
@@ -164,9 +164,9 @@ impl Producer {
         ];
         let retriable = retriable.map(|error| error.code());
         eventually("a produce", || {
-            let answer = self.wire.call(&request, self.versions.0);
-            let answer = answer.responses[0].partition_responses[0].clone();
-            (!retriable.contains(&answer.error_code)).then_some(answer)
+            let response = self.wire.call(&request, self.versions.0);
+            let response = response.responses[0].partition_responses[0].clone();
+            (!retriable.contains(&response.error_code)).then_some(response)
         })
     }
 
@@ -174,8 +174,8 @@ impl Producer {
         if !self.is_new() {
             assert_eq!(self.add(topic), 0);
         }
-        let answer = self.send(topic, value);
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+        let response = self.send(topic, value);
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     }
 
     /// Ends the transaction, adopts any new epoch, and returns the error code.
@@ -187,16 +187,16 @@ impl Producer {
             committed,
         };
         let version = self.versions.1;
-        let answer = eventually("an end", || {
-            let answer = self.coordinator.call(&request, version);
-            (!is_temporary(answer.error_code)).then_some(answer)
+        let response = eventually("an end", || {
+            let response = self.coordinator.call(&request, version);
+            (!is_temporary(response.error_code)).then_some(response)
         });
-        if version >= 5 && answer.error_code == 0 {
-            assert_eq!(answer.producer_epoch, self.epoch + 1);
-            self.epoch = answer.producer_epoch;
+        if version >= 5 && response.error_code == 0 {
+            assert_eq!(response.producer_epoch, self.epoch + 1);
+            self.epoch = response.producer_epoch;
             self.sequences.clear();
         }
-        answer.error_code
+        response.error_code
     }
 
     pub fn commit_offset(&mut self, topic: &str, offset: i64) -> i16 {
@@ -227,8 +227,8 @@ impl Producer {
             ..Default::default()
         };
         let version = if self.is_new() { 5 } else { 3 };
-        let answer = self.wire.call(&request, version);
-        answer.topics[0].partitions[0].error_code
+        let response = self.wire.call(&request, version);
+        response.topics[0].partitions[0].error_code
     }
 }
 
@@ -236,12 +236,12 @@ impl Producer {
 pub fn init(wire: &mut Wire, name: &str, timeout_ms: i32) -> (i64, i16) {
     let request = init_request(name, timeout_ms);
     eventually("a producer id", || {
-        let answer = wire.call(&request, 5);
+        let response = wire.call(&request, 5);
         assert!(
-            answer.error_code == 0 || is_temporary(answer.error_code),
-            "{answer:?}"
+            response.error_code == 0 || is_temporary(response.error_code),
+            "{response:?}"
         );
-        (answer.error_code == 0).then_some((answer.producer_id, answer.producer_epoch))
+        (response.error_code == 0).then_some((response.producer_id, response.producer_epoch))
     })
 }
 
@@ -332,8 +332,8 @@ pub fn values(data: &PartitionData) -> Vec<String> {
 
 pub fn read(wire: &mut Wire, topic: &str, isolation: i8) -> Vec<String> {
     let request = fetch_request(wire, topic, 0, isolation);
-    let answer = wire.call(&request, 17);
-    let data = &answer.responses[0].partitions[0];
+    let response = wire.call(&request, 17);
+    let data = &response.responses[0].partitions[0];
     assert_eq!(data.error_code, 0);
     values(data)
 }
@@ -382,8 +382,8 @@ pub fn offset_of_group(
         require_stable,
         ..Default::default()
     };
-    let answer = wire.call(&request, 8);
-    let group = &answer.groups[0];
+    let response = wire.call(&request, 8);
+    let group = &response.groups[0];
     assert_eq!(group.error_code, 0);
     let partition = &group.topics[0].partitions[0];
     (partition.error_code, partition.committed_offset)
@@ -393,12 +393,12 @@ pub fn state(wire: &mut Wire, name: &str) -> String {
     let request = DescribeTransactionsRequest {
         transactional_ids: vec![Str::copy(name)],
     };
-    let answer = eventually("a description", || {
-        let answer = wire.call(&request, 0).transaction_states.remove(0);
-        (!is_temporary(answer.error_code)).then_some(answer)
+    let response = eventually("a description", || {
+        let response = wire.call(&request, 0).transaction_states.remove(0);
+        (!is_temporary(response.error_code)).then_some(response)
     });
-    match ErrorCode::from_code(answer.error_code) {
-        Some(ErrorCode::None) => answer.transaction_state.to_string(),
+    match ErrorCode::from_code(response.error_code) {
+        Some(ErrorCode::None) => response.transaction_state.to_string(),
         other => format!("{other:?}"),
     }
 }

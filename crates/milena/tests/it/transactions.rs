@@ -107,8 +107,8 @@ fn a_fenced_producer_can_do_nothing() {
     };
     assert_eq!(producer.end(true), 0);
     producer.sent("t", "two");
-    let answer = wire.call(&late, 5);
-    assert_eq!(answer.error_code, ErrorCode::ProducerFenced.code());
+    let response = wire.call(&late, 5);
+    assert_eq!(response.error_code, ErrorCode::ProducerFenced.code());
     assert_eq!(state(&mut wire, "late"), "Ongoing");
     assert_eq!(producer.end(true), 0);
     ends(&mut wire, "late", "CompleteCommit");
@@ -153,8 +153,8 @@ fn a_batch_outside_of_its_transaction_is_refused() {
         }],
         ..Default::default()
     };
-    let answer = wire.call(&hanging, 0);
-    let producers = &answer.topics[0].partitions[0].active_producers;
+    let response = wire.call(&hanging, 0);
+    let producers = &response.topics[0].partitions[0].active_producers;
     assert_eq!(producers[0].producer_id, old.id);
     assert_eq!(producers[0].current_txn_start_offset, 0);
     println!("transactions: 3 refused, 1 hanging");
@@ -346,8 +346,8 @@ fn known(wire: &mut Wire, topic: &str) -> Vec<i64> {
         }],
         ..Default::default()
     };
-    let answer = wire.call(&request, 0);
-    let producers = &answer.topics[0].partitions[0].active_producers;
+    let response = wire.call(&request, 0);
+    let producers = &response.topics[0].partitions[0].active_producers;
     producers
         .iter()
         .map(|producer| producer.producer_id)

@@ -22,13 +22,13 @@ use rustls::ClientConnection;
 use rustls::pki_types::CertificateDer;
 
 /// The response timeout.
-pub const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node's reaction to bytes that were sent to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// A frame without its length prefix.
-    Answered(Bytes),
+    Response(Bytes),
     Closed,
     /// Neither a response nor a close before the timeout.
     Nothing,
@@ -51,19 +51,19 @@ impl Wire {
     /// Returns `None` if the connection fails.
     pub fn try_connect(address: &str) -> Option<Wire> {
         let address: SocketAddr = address.parse().ok()?;
-        let stream = TcpStream::connect_timeout(&address, ANSWER_WITHIN).ok()?;
+        let stream = TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT).ok()?;
         stream.set_nodelay(true).expect("an option");
         stream
-            .set_read_timeout(Some(ANSWER_WITHIN))
+            .set_read_timeout(Some(RESPONSE_TIMEOUT))
             .expect("an option");
         stream
-            .set_write_timeout(Some(ANSWER_WITHIN))
+            .set_write_timeout(Some(RESPONSE_TIMEOUT))
             .expect("an option");
         Some(Wire {
             stream,
             tls: None,
             correlation_id: 0,
-            time_limit: ANSWER_WITHIN,
+            time_limit: RESPONSE_TIMEOUT,
         })
     }
 
@@ -113,7 +113,7 @@ impl Wire {
         let bytes = bytes.expect("a request that can be sent");
         self.write_all(&bytes).ok()?;
         match self.outcome(self.time_limit) {
-            Outcome::Answered(frame) => call::decode::<R>(frame, version).ok(),
+            Outcome::Response(frame) => call::decode::<R>(frame, version).ok(),
             Outcome::Closed | Outcome::Nothing => None,
         }
     }
@@ -127,7 +127,7 @@ impl Wire {
     }
 
     pub fn receive<R: Request>(&mut self, version: i16) -> R::Response {
-        let Outcome::Answered(frame) = self.outcome(ANSWER_WITHIN) else {
+        let Outcome::Response(frame) = self.outcome(RESPONSE_TIMEOUT) else {
             panic!("{} v{version} was not answered", R::NAME);
         };
         assert_eq!(call::correlation_id(&frame), Some(self.correlation_id));
@@ -166,7 +166,7 @@ impl Wire {
         assert!(length < 64 << 20, "an answer of {length} bytes");
         let mut frame = vec![0; length];
         match self.read_exact(&mut frame) {
-            Ok(()) => Outcome::Answered(frame.into()),
+            Ok(()) => Outcome::Response(frame.into()),
             Err(error) => ended(&error),
         }
     }
@@ -188,8 +188,8 @@ impl Wire {
             timeout_ms: 10_000,
             ..CreateTopicsRequest::default()
         };
-        let answer = self.call(&request, 7);
-        let topic = &answer.topics[0];
+        let response = self.call(&request, 7);
+        let topic = &response.topics[0];
         assert_eq!(topic.error_code, 0, "{name}: {:?}", topic.error_message);
         self.wait_for_leaders(name, partitions);
     }
@@ -223,8 +223,8 @@ impl Wire {
             timeout_ms: 5_000,
             ..ListOffsetsRequest::default()
         };
-        let answer = self.call(&request, 11);
-        let found = &answer.topics[0].partitions[0];
+        let response = self.call(&request, 11);
+        let found = &response.topics[0].partitions[0];
         (found.error_code, found.timestamp, found.offset)
     }
 
@@ -248,8 +248,8 @@ impl Wire {
             }],
             validate_only: false,
         };
-        let answer = self.call(&request, 1);
-        let one = &answer.responses[0];
+        let response = self.call(&request, 1);
+        let one = &response.responses[0];
         (
             one.error_code,
             one.error_message.as_ref().map(|text| text.to_string()),
@@ -275,21 +275,21 @@ impl Wire {
             ]),
             ..MetadataRequest::default()
         };
-        let answer = self.call(&request, 12);
-        assert_eq!(answer.topics[0].error_code, 0);
-        answer.topics[0].topic_id
+        let response = self.call(&request, 12);
+        assert_eq!(response.topics[0].error_code, 0);
+        response.topics[0].topic_id
     }
 
     /// Produce v9 of raw records to partition 0.
     pub fn produce(&mut self, topic: &str, records: Bytes, acks: i16) -> PartitionProduceResponse {
-        let answer = self.call(&produce(topic, records, acks), 9);
-        answer.responses[0].partition_responses[0].clone()
+        let response = self.call(&produce(topic, records, acks), 9);
+        response.responses[0].partition_responses[0].clone()
     }
 
     /// Whether the node responds on this connection.
     pub fn is_served(&mut self) -> bool {
-        let answer = self.call(&api_versions(), 3);
-        answer.error_code == 0 && !answer.api_keys.is_empty()
+        let response = self.call(&api_versions(), 3);
+        response.error_code == 0 && !response.api_keys.is_empty()
     }
 }
 

@@ -125,8 +125,8 @@ fn commit(home: &Home, wire: &mut Wire, note: &str) -> ErrorCode {
     let mut code = ErrorCode::None;
     home.within(SOON, "the coordinator serves", || {
         let _ = wire.call(&find, 4);
-        let answer = wire.call(&request, 8).topics[0].partitions[0].error_code;
-        code = ErrorCode::from_code(answer).expect("a code of Kafka");
+        let error_code = wire.call(&request, 8).topics[0].partitions[0].error_code;
+        code = ErrorCode::from_code(error_code).expect("a code of Kafka");
         !matches!(
             code,
             ErrorCode::NotCoordinator
@@ -170,8 +170,8 @@ fn a_group_assigns_as_often_as_the_broker_allows() {
     let invalid = ErrorCode::InvalidConfig.code();
     for (value, code) in [("499", invalid), ("500", 0), ("2000", 0), ("2001", invalid)] {
         let key = "consumer.assignment.interval.ms";
-        let (answer, why) = wire.alter_config(GROUP, "g", key, Some(value));
-        assert_eq!(answer, code, "{value}: {why:?}");
+        let (error_code, why) = wire.alter_config(GROUP, "g", key, Some(value));
+        assert_eq!(error_code, code, "{value}: {why:?}");
     }
 }
 
@@ -181,6 +181,6 @@ fn a_node_may_have_its_id_by_the_old_name() {
     home.format(&Uuid([7; 16]).to_string());
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
-    let answer = wire.call(&MetadataRequest::default(), 12);
-    assert_eq!(answer.brokers[0].node_id, 7);
+    let response = wire.call(&MetadataRequest::default(), 12);
+    assert_eq!(response.brokers[0].node_id, 7);
 }

@@ -86,11 +86,11 @@ fn converse(mut stream: TcpStream, tree: &Tree, ended: &AtomicBool) {
             Err(_) => &[],
         };
         let mut tree = tree.lock().expect("no panic while held");
-        let answer = connection.received(&mut tree, read);
-        let answer = answer.expect("a node says what ZooKeeper reads");
+        let response = connection.received(&mut tree, read);
+        let response = response.expect("a node says what ZooKeeper reads");
         let events = connection.events(&mut tree);
         drop(tree);
-        if stream.write_all(&[events, answer].concat()).is_err() {
+        if stream.write_all(&[events, response].concat()).is_err() {
             return;
         }
     }
@@ -336,7 +336,7 @@ fn a_new_cluster_begins_with_the_scram_users_of_its_file() {
 }
 
 #[test]
-fn the_flag_of_old_tools_is_answered_with_the_one_of_today() {
+fn the_zookeeper_flag_gets_a_hint_to_use_bootstrap_server() {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
     let tool = tool.args(["kafka-topics", "--list", "--zookeeper", "localhost:2181"]);
     let output = tool.output().expect("it runs");

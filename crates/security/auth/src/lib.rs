@@ -38,4 +38,4 @@ pub use rights::{AccessRequest, Authorizer, Operation, Resource};
 pub use scram::scram_name_warning;
 pub use secret::Secret;
 pub use server::{ServerLogins, listener_key};
-pub use session::{Answer, Handshake, Session};
+pub use session::{AuthResult, Handshake, Session};

@@ -100,7 +100,7 @@ pub enum Handshake {
 
 /// The response to a SASL message.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum AuthResult {
     /// The server's message and, once the client is authenticated, the session's lifetime in milliseconds if it is
     /// limited.
     Next(Bytes, i64),
@@ -250,9 +250,9 @@ impl Session {
     }
 
     /// Handles a message of the chosen mechanism.
-    pub fn authenticate(&self, message: &[u8], security: &Security, now: Now) -> Answer {
+    pub fn authenticate(&self, message: &[u8], security: &Security, now: Now) -> AuthResult {
         let Some(login) = &self.login else {
-            return Answer::Illegal;
+            return AuthResult::Illegal;
         };
         let mut state = login.state();
         let stage = std::mem::replace(&mut state.stage, Stage::Refused);
@@ -262,7 +262,7 @@ impl Session {
         } = stage
         else {
             state.stage = stage;
-            return Answer::Illegal;
+            return AuthResult::Illegal;
         };
         state.stage = Stage::Looking;
         drop(state);
@@ -275,7 +275,7 @@ impl Session {
         let mut state = login.state();
         let stage = std::mem::replace(&mut state.stage, Stage::Refused);
         if !matches!(stage, Stage::Looking) {
-            return Answer::Illegal; // another request has ended the login
+            return AuthResult::Illegal; // another request has ended the login
         }
         if let Ok(Step::Refusing(_, why)) = &step {
             let (logins, mechanism) = (&login.logins, &state.mechanism);
@@ -284,23 +284,23 @@ impl Session {
                 .say(state.peer, &logins.listener, mechanism, why, now.mono);
         }
         let done = match step {
-            Ok(Step::Send(answer) | Step::Refusing(answer, _)) => {
+            Ok(Step::Send(response) | Step::Refusing(response, _)) => {
                 state.stage = Stage::UnderWay { exchange, again };
-                return Answer::Next(answer, 0);
+                return AuthResult::Next(response, 0);
             }
-            Ok(Step::Done(answer, proven)) => {
+            Ok(Step::Done(response, proven)) => {
                 let same = self.check_same(&proven.principal, again);
-                same.map(|()| (answer, proven))
+                same.map(|()| (response, proven))
             }
             Err(failure) => Err(failure),
         };
         match done {
-            Ok((answer, proven)) => {
+            Ok((response, proven)) => {
                 let lifetime_ms = login.let_in(&mut state, &proven, now);
                 self.principal.store(Arc::new(proven.principal));
-                Answer::Next(answer, lifetime_ms)
+                AuthResult::Next(response, lifetime_ms)
             }
-            Err(failure) => Answer::Refused(login.refuse(&state, again, failure, now.mono)),
+            Err(failure) => AuthResult::Refused(login.refuse(&state, again, failure, now.mono)),
         }
     }
 

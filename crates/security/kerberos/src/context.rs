@@ -47,7 +47,7 @@ impl SecurityContext {
     }
 
     fn connect(&mut self, target: Handle, token: &[u8]) -> ((u32, u32), OwnedBuffer) {
-        let (mut minor, mut answer) = (0, OwnedBuffer::none());
+        let (mut minor, mut output) = (0, OwnedBuffer::none());
         // SAFETY: each pointer is valid for the duration of the call, or is null where the API allows that.
         let major = unsafe {
             (self.library.gss_init_sec_context)(
@@ -61,16 +61,16 @@ impl SecurityContext {
                 null_mut(),
                 &borrow_buffer(token),
                 null_mut(),
-                &mut answer.0,
+                &mut output.0,
                 null_mut(),
                 null_mut(),
             )
         };
-        ((major, minor), answer)
+        ((major, minor), output)
     }
 
     fn accept(&mut self, token: &[u8]) -> ((u32, u32), OwnedBuffer) {
-        let (mut minor, mut answer) = (0, OwnedBuffer::none());
+        let (mut minor, mut output) = (0, OwnedBuffer::none());
         let mut peer = null_mut();
         // SAFETY: as in `connect`.
         let major = unsafe {
@@ -82,7 +82,7 @@ impl SecurityContext {
                 null_mut(),
                 &mut peer,
                 null_mut(),
-                &mut answer.0,
+                &mut output.0,
                 null_mut(),
                 null_mut(),
                 null_mut(),
@@ -97,21 +97,21 @@ impl SecurityContext {
             }
             self.peer = Some(name.text(self.library)).filter(|name| !name.is_empty());
         }
-        ((major, minor), answer)
+        ((major, minor), output)
     }
 }
 
 impl Context for SecurityContext {
     fn step(&mut self, token: &[u8]) -> Result<Bytes, KerberosError> {
         let target = self.target.as_ref().map(|name| name.handle);
-        let (codes, answer) = match target {
+        let (codes, output) = match target {
             Some(target) => self.connect(target, token),
             None => self.accept(token),
         };
-        let answer = answer.take(self.library);
+        let output = output.take(self.library);
         check(self.library, codes)?;
         self.is_established = codes.0 != CONTINUE_NEEDED;
-        Ok(answer)
+        Ok(output)
     }
 
     fn is_established(&self) -> bool {

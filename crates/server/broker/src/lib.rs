@@ -49,7 +49,7 @@ pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
 };
 pub use events::peers::{
-    Answered, AskedBy, Asker, Lane, PeerAddress, PeerAnswer, PeerCall, PeerRequest, Unanswered,
+    RawResponse, AskedBy, Asker, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
 };
 pub use events::replication::{CatchUpEvent, FollowersEvent, Following, InSyncEvent};
 pub use events::reply::{ConnectionId, Enveloped, Outbox, Reply, ReplyTo};

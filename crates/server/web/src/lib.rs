@@ -9,7 +9,7 @@
 //! // A port that is taken is known here.
 //! let socket = address.bind()?;
 //! let login = Login::new(None, "a password or token");
-//! let site = move |request: Request| -> milena_web::Answer {
+//! let site = move |request: Request| -> milena_web::ResponseFuture {
 //!     let refused = login.check(&request, "metrics").err();
 //!     Box::pin(async move {
 //!         if let Some(refused) = refused {
@@ -50,5 +50,5 @@ pub use paths::path;
 pub use renewed::renewed;
 pub use request::{Pairs, Request};
 pub use response::Response;
-pub use server::{Answer, CurrentTls, Options, Server, Site};
+pub use server::{ResponseFuture, CurrentTls, Options, Server, Site};
 pub use sockets::{Acceptor, Sockets, resolve};

@@ -28,9 +28,9 @@ const WRITERS_MAX: usize = 16;
 
 /// A pending response. All of them run on one thread, so slow work belongs in a [`Body`](crate::Body) or another
 /// thread.
-pub type Answer = Pin<Box<dyn Future<Output = Response>>>;
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Response>>>;
 /// Handles every request. If the client disconnects, the future is dropped.
-pub type Site = Arc<dyn Fn(Request) -> Answer + Send + Sync>;
+pub type Site = Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>;
 /// Returns the current TLS configuration. It is called for each connection.
 pub type CurrentTls = Arc<dyn Fn() -> Arc<ServerTls> + Send + Sync>;
 

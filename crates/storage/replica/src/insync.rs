@@ -42,7 +42,7 @@ pub struct FollowerWait {
 
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IsrAnswer {
+pub enum IsrResult {
     /// The controller has this ISR, from this proposal or from an earlier one.
     Committed {
         leader_epoch: Epoch,
@@ -117,7 +117,7 @@ impl Partition {
     /// broker join: not fenced, not shutting down, and still in this broker epoch (KIP-841, KIP-903).
     ///
     /// The leader calls this regularly and after a follower's fetch. There is one proposal at a time, until
-    /// [`Partition::on_isr_answer`]. Meanwhile the high watermark waits for the old and the new members of the ISR.
+    /// [`Partition::on_isr_result`]. Meanwhile the high watermark waits for the old and the new members of the ISR.
     pub fn propose_isr(
         &self,
         lag_max: Duration,
@@ -175,7 +175,7 @@ impl Partition {
 
     /// Applies the controller's response to a proposal. Returns whether the high watermark advanced, and whether to
     /// resend the proposal.
-    pub fn on_isr_answer(&self, proposal: &IsrProposal, answer: &IsrAnswer) -> (bool, bool) {
+    pub fn on_isr_result(&self, proposal: &IsrProposal, result: &IsrResult) -> (bool, bool) {
         let mut inner = self.lock();
         let Role::Leader(leader) = &mut inner.role else {
             return (false, false);
@@ -185,8 +185,8 @@ impl Partition {
         if stale || leader.pending.is_none() {
             return (false, false); // Newer metadata was published first.
         }
-        match answer {
-            IsrAnswer::Committed {
+        match result {
+            IsrResult::Committed {
                 leader_epoch,
                 partition_epoch,
                 isr,
@@ -196,7 +196,7 @@ impl Partition {
                 }
                 (self.advance_high_watermark(&mut inner), false)
             }
-            IsrAnswer::Failed(code) => {
+            IsrResult::Failed(code) => {
                 reached("a change of the in-sync replicas is refused");
                 (false, failed(leader, *code))
             }

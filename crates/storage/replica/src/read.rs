@@ -46,7 +46,7 @@ pub struct Divergence {
 
 /// The batches of a read, and the offsets of the partition.
 #[derive(Clone, Debug)]
-pub struct ReadAnswer {
+pub struct ReadResult {
     pub slice: Option<FileSlice>,
     pub divergence: Option<Divergence>,
     pub high_watermark: Offset,
@@ -86,7 +86,7 @@ impl From<ErrorCode> for ReadRefused {
 
 impl Partition {
     /// Reads without a lock.
-    pub fn read(&self, wanted: PartitionRead) -> Result<ReadAnswer, ReadRefused> {
+    pub fn read(&self, wanted: PartitionRead) -> Result<ReadResult, ReadRefused> {
         let role = match wanted.from {
             ReadFrom::Nearest(_) => self.replica_for(wanted.current_leader_epoch)?,
             ReadFrom::Consumer(_) | ReadFrom::Replica => {
@@ -96,14 +96,14 @@ impl Partition {
         self.unless_epoch_changed(role, self.read_log(wanted))
     }
 
-    fn read_log(&self, wanted: PartitionRead) -> Result<ReadAnswer, ReadRefused> {
-        let mut answer = self.empty_answer();
-        if let Some(divergence) = self.divergence(wanted, answer.log_start)? {
-            answer.divergence = Some(divergence);
-            return Ok(answer);
+    fn read_log(&self, wanted: PartitionRead) -> Result<ReadResult, ReadRefused> {
+        let mut result = self.empty_result();
+        if let Some(divergence) = self.divergence(wanted, result.log_start)? {
+            result.divergence = Some(divergence);
+            return Ok(result);
         }
-        self.fill(wanted, &mut answer)?;
-        Ok(answer)
+        self.fill(wanted, &mut result)?;
+        Ok(result)
     }
 
     /// Reads for a follower and records its fetch: `wanted.offset` is the follower's log end offset. The returned high
@@ -113,7 +113,7 @@ impl Partition {
         wanted: PartitionRead,
         fetch: &FetchNote,
         now: Now,
-    ) -> Result<(ReadAnswer, FollowerFetched), ReadRefused> {
+    ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
         let role = self.leader_for(wanted.current_leader_epoch)?;
         let result = self.read_and_record(role.leader_epoch, wanted, fetch, now);
         self.unless_epoch_changed(role, result)
@@ -125,27 +125,27 @@ impl Partition {
         wanted: PartitionRead,
         fetch: &FetchNote,
         now: Now,
-    ) -> Result<(ReadAnswer, FollowerFetched), ReadRefused> {
-        let mut answer = self.empty_answer();
-        if let Some(divergence) = self.divergence(wanted, answer.log_start)? {
-            answer.divergence = Some(divergence);
-            return Ok((answer, FollowerFetched::default()));
+    ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
+        let mut result = self.empty_result();
+        if let Some(divergence) = self.divergence(wanted, result.log_start)? {
+            result.divergence = Some(divergence);
+            return Ok((result, FollowerFetched::default()));
         }
-        if wanted.offset < answer.log_start || wanted.offset > self.reader().log_end() {
+        if wanted.offset < result.log_start || wanted.offset > self.reader().log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         if self.reader().is_remote(wanted.offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
         let noted = self.on_fetch_in(epoch, fetch, now)?;
-        let mut answer = self.empty_answer();
-        self.fill(wanted, &mut answer)?;
-        Ok((answer, noted))
+        let mut result = self.empty_result();
+        self.fill(wanted, &mut result)?;
+        Ok((result, noted))
     }
 
-    fn empty_answer(&self) -> ReadAnswer {
+    fn empty_result(&self) -> ReadResult {
         let offsets = self.offsets();
-        ReadAnswer {
+        ReadResult {
             slice: None,
             divergence: None,
             high_watermark: offsets.high_watermark,
@@ -157,7 +157,7 @@ impl Partition {
         }
     }
 
-    fn fill(&self, wanted: PartitionRead, answer: &mut ReadAnswer) -> Result<(), ReadRefused> {
+    fn fill(&self, wanted: PartitionRead, result: &mut ReadResult) -> Result<(), ReadRefused> {
         let reader = self.reader();
         let isolation = match wanted.from {
             ReadFrom::Replica => None,
@@ -165,25 +165,25 @@ impl Partition {
         };
         let bound = match isolation {
             None => reader.log_end(),
-            Some(Isolation::ReadUncommitted) => answer.high_watermark,
-            Some(Isolation::ReadCommitted) => answer.last_stable,
+            Some(Isolation::ReadUncommitted) => result.high_watermark,
+            Some(Isolation::ReadCommitted) => result.last_stable,
         };
         let committed = isolation == Some(Isolation::ReadCommitted);
         if committed {
-            answer.aborted = Some(Vec::new());
+            result.aborted = Some(Vec::new());
         }
-        if wanted.offset < answer.log_start || wanted.offset > reader.log_end() {
+        if wanted.offset < result.log_start || wanted.offset > reader.log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
         if wanted.offset >= bound {
-            answer.at_bound = true;
+            result.at_bound = true;
             return Ok(());
         }
-        match read_local(&reader, wanted, bound, answer) {
+        match read_local(&reader, wanted, bound, result) {
             // The segment may also have been deleted during the read.
             Err(ReadError::OutOfRange) if reader.is_remote(wanted.offset) => {
                 isolation.ok_or(ErrorCode::OffsetMovedToTieredStorage)?;
-                answer.remote_bound = Some(bound);
+                result.remote_bound = Some(bound);
                 Ok(())
             }
             read => Ok(read?),
@@ -212,21 +212,21 @@ impl Partition {
     }
 }
 
-/// Adds the local batches to `answer`, and their aborted transactions if it has a list for them.
+/// Adds the local batches to `result`, and their aborted transactions if it has a list for them.
 fn read_local(
     reader: &LogReader,
     wanted: PartitionRead,
     bound: Offset,
-    answer: &mut ReadAnswer,
+    result: &mut ReadResult,
 ) -> Result<(), ReadError> {
     let slice = reader.read(wanted.offset, wanted.bytes_max, bound, wanted.at_least_one)?;
-    if answer.aborted.is_some() && !slice.is_empty() {
+    if result.aborted.is_some() && !slice.is_empty() {
         let aborted = reader.aborted_in_slice(wanted.offset, &slice)?;
         let pairs = aborted
             .iter()
             .map(|txn| (txn.producer_id, txn.first_offset));
-        answer.aborted = Some(pairs.collect());
+        result.aborted = Some(pairs.collect());
     }
-    answer.slice = slice.file.filter(|file| file.length > 0);
+    result.slice = slice.file.filter(|file| file.length > 0);
     Ok(())
 }

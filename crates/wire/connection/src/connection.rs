@@ -272,7 +272,7 @@ impl Connection {
     ///
     /// # Panics
     /// Panics if the request already has a response.
-    pub fn complete(&mut self, sequence: u64, answer: Option<Frame>) {
+    pub fn complete(&mut self, sequence: u64, response: Option<Frame>) {
         let index = sequence
             .checked_sub(self.first)
             .expect("an answer for a request that was answered") as usize;
@@ -281,13 +281,13 @@ impl Connection {
             panic!("a second answer for request {sequence}");
         };
         self.blocked -= usize::from(!passable);
-        self.output_bytes += answer.as_ref().map_or(0, Frame::wire_length);
-        let mutes = answer.as_ref().map_or(Duration::ZERO, |frame| frame.mutes);
-        if answer.as_ref().is_some_and(|answer| answer.ends) {
+        self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
+        let mutes = response.as_ref().map_or(Duration::ZERO, |frame| frame.mutes);
+        if response.as_ref().is_some_and(|response| response.ends) {
             let why = "its last answer says why";
             self.refused = Some(Refused::Request(why.into()));
         }
-        *slot = Slot::Done(answer);
+        *slot = Slot::Done(response);
         self.mute(mutes);
     }
 
@@ -304,7 +304,7 @@ impl Connection {
     }
 
     /// Whether the request with this sequence number has a response.
-    pub fn has_answered(&self, sequence: u64) -> bool {
+    pub fn has_response(&self, sequence: u64) -> bool {
         let index = sequence.checked_sub(self.first);
         let slot = index.and_then(|index| self.slots.get(index as usize));
         !matches!(slot, Some(Slot::Waiting { .. }))

@@ -35,7 +35,7 @@ pub struct Frame {
     /// Whether the server closes the connection after the frame.
     pub ends: bool,
     /// The API and the error codes of the response, or `None` if the frame is not a response.
-    pub answers: Option<(ApiKey, ErrorCounts)>,
+    pub response_errors: Option<(ApiKey, ErrorCounts)>,
 }
 
 impl Frame {
@@ -76,7 +76,7 @@ impl Frame {
             parts,
             mutes: Duration::ZERO,
             ends: false,
-            answers: None,
+            response_errors: None,
         }
     }
 
@@ -98,7 +98,7 @@ impl Frame {
             parts.push(Part::Bytes(bytes));
         }
         Frame {
-            answers: Some((api, encoded.told)),
+            response_errors: Some((api, encoded.told)),
             ..Frame::of(parts)
         }
     }

@@ -20,5 +20,5 @@ pub use frame::{Frame, Part};
 pub use input::{Input, READ_AHEAD_BYTES, Refused};
 pub use link::{Action, Call, Closed, Link, LinkOptions, NotSent};
 pub use login::{Login, LoginStep, LoginWork};
-pub use request::{Answered, PeerRequest, Unanswered};
+pub use request::{RawResponse, PeerRequest, CallError};
 pub use versions::Versions;

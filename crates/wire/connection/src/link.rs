@@ -7,7 +7,7 @@
 //! 2. The owner opens a socket and calls [`Link::connected`]. The first frame to write is ApiVersions.
 //! 3. The response arrives in [`Link::buffer`]: the broker supports Metadata up to version 12, and we support 13. The
 //!    next frame to write is the Metadata request in version 12, with a correlation id.
-//! 4. The response with this id arrives, and the link returns [`Action::Answer`].
+//! 4. The response with this id arrives, and the link returns [`Action::Response`].
 //!
 //! The owner runs this loop:
 //!
@@ -39,7 +39,7 @@ use milena_protocol::{
 
 use crate::login::{NextStep, Session};
 use crate::{
-    Answered, Input, Login, LoginStep, LoginWork, PeerRequest, READ_AHEAD_BYTES, Unanswered,
+    RawResponse, Input, Login, LoginStep, LoginWork, PeerRequest, READ_AHEAD_BYTES, CallError,
     Versions, call,
 };
 
@@ -56,8 +56,8 @@ const HANDSHAKE_VERSION: i16 = 1;
 pub struct LinkOptions {
     pub client_id: Option<Str>,
     /// The maximum response size.
-    pub answer_bytes_max: usize,
-    /// The maximum number of queued and in-flight calls. Further calls fail with [`Unanswered::Overloaded`].
+    pub response_bytes_max: usize,
+    /// The maximum number of queued and in-flight calls. Further calls fail with [`CallError::Overloaded`].
     pub calls_max: usize,
     /// The timeout for connecting, for ApiVersions, and for each authentication message.
     pub step_max: Duration,
@@ -72,7 +72,7 @@ impl Default for LinkOptions {
     fn default() -> LinkOptions {
         LinkOptions {
             client_id: None,
-            answer_bytes_max: i32::MAX as usize,
+            response_bytes_max: i32::MAX as usize,
             calls_max: usize::MAX,
             step_max: Duration::MAX,
             pause_min: Duration::ZERO,
@@ -105,7 +105,7 @@ pub enum Action<W> {
     /// Run this on a thread that may block, then pass the result to [`Link::go_on`]. If the connection closes first,
     /// the result is not needed.
     LogIn(LoginWork),
-    Answer(W, Result<Answered, Unanswered>),
+    Response(W, Result<RawResponse, CallError>),
     /// Close the connection, if there is one. In-flight calls are completed after this.
     Close(Closed),
 }
@@ -223,7 +223,7 @@ impl<W> Link<W> {
             state: State::Closed {
                 until: Instant::ZERO,
             },
-            input: Input::new(options.answer_bytes_max),
+            input: Input::new(options.response_bytes_max),
             queued: VecDeque::new(),
             asked: VecDeque::new(),
             taken: 0,
@@ -251,7 +251,7 @@ impl<W> Link<W> {
         if self.queued.len() + self.asked.len() < self.options.calls_max {
             self.queued.push_back(call);
         } else {
-            self.answer(call.waits, Err(Unanswered::Overloaded));
+            self.complete_call(call.waits, Err(CallError::Overloaded));
         }
         self.send_queued();
     }
@@ -317,7 +317,7 @@ impl<W> Link<W> {
     }
 
     /// Reports that the connection could not be opened or was closed.
-    pub fn ended(&mut self, why: Unanswered, now: Instant) {
+    pub fn ended(&mut self, why: CallError, now: Instant) {
         if !matches!(self.state, State::Closed { .. }) {
             self.end(why, now);
         }
@@ -405,24 +405,24 @@ impl<W> Link<W> {
         self.queued.retain_mut(|call| {
             let is_late = call.deadline <= now;
             if let Some(waits) = call.waits.take_if(|_| is_late) {
-                to_do.push_back(Action::Answer(waits, Err(Unanswered::TimedOut)));
+                to_do.push_back(Action::Response(waits, Err(CallError::TimedOut)));
             }
             !is_late
         });
     }
 
-    fn answer(&mut self, waits: Option<W>, result: Result<Answered, Unanswered>) {
+    fn complete_call(&mut self, waits: Option<W>, result: Result<RawResponse, CallError>) {
         self.to_do
-            .extend(waits.map(|waits| Action::Answer(waits, result)));
+            .extend(waits.map(|waits| Action::Response(waits, result)));
     }
 
     fn close(&mut self, why: Closed, now: Instant) {
         self.to_do.push_back(Action::Close(why));
-        self.end(Unanswered::Unreachable, now);
+        self.end(CallError::Unreachable, now);
     }
 
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
-    fn end(&mut self, why: Unanswered, now: Instant) {
+    fn end(&mut self, why: CallError, now: Instant) {
         let asked = self.asked.drain(..).map(|asked| match asked.by {
             Some(By::Caller(waits)) => (Some(waits), asked.deadline),
             _ => (None, asked.deadline),
@@ -432,11 +432,11 @@ impl<W> Link<W> {
         self.to_do
             .extend(asked.chain(queued).filter_map(|(waits, deadline)| {
                 let is_late = deadline <= now;
-                let why = if is_late { Unanswered::TimedOut } else { why };
-                Some(Action::Answer(waits?, Err(why)))
+                let why = if is_late { CallError::TimedOut } else { why };
+                Some(Action::Response(waits?, Err(why)))
             }));
         self.taken = 0;
-        self.input = Input::new(self.options.answer_bytes_max);
+        self.input = Input::new(self.options.response_bytes_max);
         if let Some(session) = &mut self.session {
             session.reset();
         }
@@ -456,7 +456,7 @@ impl<W> Link<W> {
         {
             match self.put_call(&*call.request, call.version_max, call.deadline) {
                 Ok(asked) => asked.by = call.waits.map(By::Caller),
-                Err(_) => self.answer(call.waits, Err(Unanswered::UnsupportedVersion)),
+                Err(_) => self.complete_call(call.waits, Err(CallError::UnsupportedVersion)),
             }
         }
     }
@@ -524,17 +524,17 @@ impl<W> Link<W> {
         match asked.by {
             Some(By::Caller(waits)) => {
                 self.used = Some(now);
-                self.answer(Some(waits), Ok(Answered::new(asked.version, frame)));
+                self.complete_call(Some(waits), Ok(RawResponse::new(asked.version, frame)));
                 Ok(())
             }
             Some(By::Versions) => self.on_versions(asked.version, frame, now),
             Some(By::Handshake) => {
-                let answer = decode::<SaslHandshakeRequest>(frame, asked.version)?;
-                self.go_on_with_login(|session| session.on_handshake(&answer, now), now)
+                let response = decode::<SaslHandshakeRequest>(frame, asked.version)?;
+                self.go_on_with_login(|session| session.on_handshake(&response, now), now)
             }
             Some(By::Authenticate) => {
-                let answer = decode::<SaslAuthenticateRequest>(frame, asked.version)?;
-                self.go_on_with_login(|session| session.on_authenticate(&answer, now), now)
+                let response = decode::<SaslAuthenticateRequest>(frame, asked.version)?;
+                self.go_on_with_login(|session| session.on_authenticate(&response, now), now)
             }
             None => Ok(()),
         }
@@ -562,18 +562,18 @@ impl<W> Link<W> {
     fn on_versions(&mut self, version: i16, frame: Bytes, now: Instant) -> Result<(), Closed> {
         let unsupported = ErrorCode::UnsupportedVersion.code().to_be_bytes();
         if version > 0 && frame.get(4..6) == Some(&unsupported) {
-            let answer = decode::<ApiVersionsRequest>(frame, 0)?;
+            let response = decode::<ApiVersionsRequest>(frame, 0)?;
             let key = ApiKey::ApiVersions.code();
-            let theirs = answer.api_keys.iter().find(|api| api.api_key == key);
+            let theirs = response.api_keys.iter().find(|api| api.api_key == key);
             let next = theirs.map_or(0, |api| api.max_version.clamp(0, version - 1));
             self.ask_versions(next, now);
             return Ok(());
         }
-        let answer = decode::<ApiVersionsRequest>(frame, version)?;
-        if answer.error_code != ErrorCode::None.code() {
-            return Err(Closed::Refused(ApiKey::ApiVersions, answer.error_code));
+        let response = decode::<ApiVersionsRequest>(frame, version)?;
+        if response.error_code != ErrorCode::None.code() {
+            return Err(Closed::Refused(ApiKey::ApiVersions, response.error_code));
         }
-        self.state = State::Open(Arc::new(Versions::new(answer)));
+        self.state = State::Open(Arc::new(Versions::new(response)));
         match self.session {
             Some(_) => self.log_in(now),
             None => self.opened(),

@@ -118,11 +118,11 @@ impl Session {
     /// Returns the first message, if the server supports the mechanism.
     pub fn on_handshake(
         &mut self,
-        answer: &SaslHandshakeResponse,
+        response: &SaslHandshakeResponse,
         now: Instant,
     ) -> Result<NextStep, String> {
-        if answer.error_code != ErrorCode::None.code() {
-            let (ours, theirs) = (self.login.mechanism(), answer.mechanisms.join(", "));
+        if response.error_code != ErrorCode::None.code() {
+            let (ours, theirs) = (self.login.mechanism(), response.mechanisms.join(", "));
             return Err(format!(
                 "it does not support the SASL mechanism {ours}; enabled mechanisms: {theirs}"
             ));
@@ -132,21 +132,21 @@ impl Session {
 
     pub fn on_authenticate(
         &mut self,
-        answer: &SaslAuthenticateResponse,
+        response: &SaslAuthenticateResponse,
         now: Instant,
     ) -> Result<NextStep, String> {
-        if answer.error_code != ErrorCode::None.code() {
-            let why = answer.error_message.as_deref();
+        if response.error_code != ErrorCode::None.code() {
+            let why = response.error_message.as_deref();
             return Err(format!(
                 "it refused the login: {}",
                 why.unwrap_or("no reason given")
             ));
         }
-        if let Ok(lifetime_ms @ 1..) = u64::try_from(answer.session_lifetime_ms) {
+        if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
             let lifetime = Duration::from_millis(lifetime_ms);
             self.again_at = now + lifetime / 100 * AGAIN_AFTER_PERCENT;
         }
-        self.step(Some(&answer.auth_bytes), now)
+        self.step(Some(&response.auth_bytes), now)
     }
 
     fn step(&mut self, challenge: Option<&[u8]>, now: Instant) -> Result<NextStep, String> {

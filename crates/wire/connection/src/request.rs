@@ -37,33 +37,33 @@ impl<R: Request> PeerRequest for R {
 
 /// An undecoded response. Only the caller knows its type.
 #[derive(Clone, Debug)]
-pub struct Answered {
+pub struct RawResponse {
     /// The version in which the request was sent.
     pub version: i16,
     /// The response with its header, without its length prefix.
     pub frame: Bytes,
 }
 
-impl Answered {
-    pub fn new(version: i16, frame: Bytes) -> Answered {
-        Answered { version, frame }
+impl RawResponse {
+    pub fn new(version: i16, frame: Bytes) -> RawResponse {
+        RawResponse { version, frame }
     }
 
     /// The response's body, undecoded.
-    pub fn body(self, api: ApiKey) -> Result<Bytes, Unanswered> {
-        call::body(self.frame, api, self.version).map_err(|_| Unanswered::Malformed)
+    pub fn body(self, api: ApiKey) -> Result<Bytes, CallError> {
+        call::body(self.frame, api, self.version).map_err(|_| CallError::Malformed)
     }
 
     /// Decodes the response to a request of type `R`.
-    pub fn decode<R: Request>(self) -> Result<R::Response, Unanswered> {
-        call::decode::<R>(self.frame, self.version).map_err(|_| Unanswered::Malformed)
+    pub fn decode<R: Request>(self) -> Result<R::Response, CallError> {
+        call::decode::<R>(self.frame, self.version).map_err(|_| CallError::Malformed)
     }
 }
 
-/// The reason why a request got no response. The peer may still have executed it, except after [`Unanswered::Unknown`],
-/// [`Unanswered::Refused`], [`Unanswered::UnsupportedVersion`] and [`Unanswered::Overloaded`].
+/// The reason why a request got no response. The peer may still have executed it, except after [`CallError::Unknown`],
+/// [`CallError::Refused`], [`CallError::UnsupportedVersion`] and [`CallError::Overloaded`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unanswered {
+pub enum CallError {
     /// No address is known.
     Unknown,
     /// The connection was refused: the process has exited or has not started yet.

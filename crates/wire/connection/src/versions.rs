@@ -7,18 +7,18 @@ use milena_protocol::{ApiKey, ApiVersionsResponse};
 /// A peer's ApiVersions response.
 #[derive(Debug)]
 pub struct Versions {
-    pub answer: ApiVersionsResponse,
+    pub response: ApiVersionsResponse,
     /// The lowest and the highest version, by API key.
     ranges: BTreeMap<i16, (i16, i16)>,
 }
 
 impl Versions {
-    pub fn new(answer: ApiVersionsResponse) -> Versions {
-        let served = answer.api_keys.iter();
+    pub fn new(response: ApiVersionsResponse) -> Versions {
+        let served = response.api_keys.iter();
         let ranges = served.map(|api| (api.api_key, (api.min_version, api.max_version)));
         Versions {
             ranges: ranges.collect(),
-            answer,
+            response,
         }
     }
 

@@ -48,9 +48,9 @@ fn a_request_round_trips() {
         bytes.len(),
         4 + i32::from_be_bytes(bytes[..4].try_into().unwrap()) as usize
     );
-    let answer = bytes.slice(4..);
-    assert_eq!(call::correlation_id(&answer), Some(7));
-    assert_eq!(call::decode::<MetadataRequest>(answer, 12), Ok(body));
+    let response = bytes.slice(4..);
+    assert_eq!(call::correlation_id(&response), Some(7));
+    assert_eq!(call::decode::<MetadataRequest>(response, 12), Ok(body));
 }
 
 #[test]
@@ -65,15 +65,15 @@ fn later_requests_overtake_a_waiting_fetch_and_responses_stay_ordered() {
         next(&mut connection).is_none(),
         "a waiting heartbeat is not passed"
     );
-    let answer = |incoming: &Incoming| {
+    let response = |incoming: &Incoming| {
         let body = HeartbeatResponse::default();
         Frame::response(ApiKey::Heartbeat, 4, incoming.correlation_id, &body, vec![]).ok()
     };
-    connection.complete(heartbeat.sequence, answer(&heartbeat));
+    connection.complete(heartbeat.sequence, response(&heartbeat));
     assert!(sent(&mut connection).is_none(), "the fetch comes first");
     let last = next(&mut connection).unwrap();
     connection.complete(last.sequence, None);
-    connection.complete(fetch.sequence, answer(&fetch));
+    connection.complete(fetch.sequence, response(&fetch));
     for correlation in [1, 2] {
         let bytes = sent(&mut connection).unwrap();
         assert_eq!(call::correlation_id(&bytes[4..]), Some(correlation));
@@ -132,15 +132,15 @@ fn a_throttled_client_gets_responses_but_is_not_read() {
         send(&mut connection, &FetchRequest::default(), 12, id);
     }
     let [first, second] = [(); 2].map(|()| next(&mut connection).unwrap());
-    let answer = |mutes| Some(heartbeat(1).muting(Duration::from_millis(mutes)));
-    connection.complete(first.sequence, answer(300));
+    let response = |mutes| Some(heartbeat(1).muting(Duration::from_millis(mutes)));
+    connection.complete(first.sequence, response(300));
     assert!(sent(&mut connection).is_some(), "the answer leaves at once");
     assert!(connection.is_muted() && !connection.wants_input());
     assert!(next(&mut connection).is_none());
     let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
     assert_eq!([left(1000), left(1200)], [300, 100]);
     // An in-flight response has a shorter throttle time; the longer one applies.
-    connection.complete(second.sequence, answer(50));
+    connection.complete(second.sequence, response(50));
     let mut left = |at| connection.muted_for(Instant::from_millis(at)).as_millis();
     assert_eq!([left(1200), left(1300)], [100, 0]);
     let third = next(&mut connection).unwrap();
@@ -172,7 +172,7 @@ fn requests_beyond_the_limit_become_available_once_responses_are_sent() {
 }
 
 /// Sends three requests. The second is parked, and `end` makes the third close the connection.
-fn answered_before(end: impl FnOnce(&mut Connection)) {
+fn check_responses_before_close(end: impl FnOnce(&mut Connection)) {
     let mut connection = Connection::new(Limits::default());
     send(&mut connection, &MetadataRequest::default(), 12, 1);
     let first = next(&mut connection).unwrap();
@@ -187,9 +187,9 @@ fn answered_before(end: impl FnOnce(&mut Connection)) {
         "nothing is begun behind it"
     );
     assert!(!connection.wants_input());
-    let answered = |bytes: Option<Bytes>| call::correlation_id(&bytes?[4..]);
-    assert_eq!(answered(sent(&mut connection)), Some(1));
-    assert_eq!(answered(sent(&mut connection)), None);
+    let correlation_of = |bytes: Option<Bytes>| call::correlation_id(&bytes?[4..]);
+    assert_eq!(correlation_of(sent(&mut connection)), Some(1));
+    assert_eq!(correlation_of(sent(&mut connection)), None);
     assert_ne!(
         connection.next_step(),
         Next::Close,
@@ -201,8 +201,8 @@ fn answered_before(end: impl FnOnce(&mut Connection)) {
         Next::Close,
         "its answer is not taken yet"
     );
-    assert_eq!(answered(sent(&mut connection)), Some(2));
-    assert_eq!(answered(sent(&mut connection)), None);
+    assert_eq!(correlation_of(sent(&mut connection)), Some(2));
+    assert_eq!(correlation_of(sent(&mut connection)), None);
     assert_eq!(connection.next_step(), Next::Close);
     assert!(connection.refused().is_some());
 }
@@ -214,12 +214,12 @@ fn heartbeat(correlation_id: i32) -> Frame {
 
 #[test]
 fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
-    answered_before(|connection| {
+    check_responses_before_close(|connection| {
         send(connection, &ProduceRequest::default(), 9, 3);
         let fails = next(connection).unwrap();
         connection.settle(fails.sequence, Reply::Close("it failed".into()));
     });
-    answered_before(|connection| {
+    check_responses_before_close(|connection| {
         let mut unserved = call::encode(&MetadataRequest::default(), 12, 3, None)
             .unwrap()
             .to_vec();
@@ -227,7 +227,7 @@ fn a_request_that_closes_the_connection_does_not_drop_earlier_responses() {
         connection.read_buffer().put_slice(&unserved);
         assert!(next(connection).is_none());
     });
-    answered_before(|connection| {
+    check_responses_before_close(|connection| {
         connection.read_buffer().put_i32(-1); // the length of a frame
         assert!(next(connection).is_none());
     });

@@ -29,7 +29,7 @@ pub use error::{DecodeError, EncodeError};
 pub use json::Json;
 pub use message::{Element, Message, Request, decode_versioned, encode_versioned};
 pub use reader::{DECODED_BYTES_PER_BYTE_MAX, Reader};
-pub use refusal::{Answer, Refuse, denial};
+pub use refusal::{Failable, Refuse, denial};
 pub use schema::{Field, Preset, Schema, Type};
 pub use str::Str;
 pub use writer::{Encoded, ErrorCounts, Hole, Records, Writer};
@@ -40,7 +40,7 @@ mod generated_prelude {
     pub(crate) use crate::error::{DecodeError, EncodeError};
     pub(crate) use crate::message::{Element, Hidden, Message, Request};
     pub(crate) use crate::reader::Reader;
-    pub(crate) use crate::refusal::Answer;
+    pub(crate) use crate::refusal::Failable;
     pub(crate) use crate::schema::{Field, Preset, Schema, Type};
     pub(crate) use crate::str::Str;
     pub(crate) use crate::writer::{Records, Writer};

@@ -11,13 +11,13 @@ pub trait Refuse: Request {
 }
 
 /// A response or response entry that can carry an error.
-pub trait Answer: Sized {
+pub trait Failable: Sized {
     /// Replaces success with an error, keeping the fields that identify entries.
     #[must_use]
     fn failed(self, error: ErrorCode) -> Self;
 }
 
-impl<T> Answer for Result<T, ErrorCode> {
+impl<T> Failable for Result<T, ErrorCode> {
     fn failed(self, error: ErrorCode) -> Self {
         Err(error)
     }

@@ -60,10 +60,10 @@ impl Comparer {
         })
     }
 
-    fn ask(&mut self, parts: &[&str], answer: &str) -> Result<(), String> {
+    fn ask(&mut self, parts: &[&str], result: &str) -> Result<(), String> {
         let mut line = parts.join("\t");
         line.push('\t');
-        line += &escape(answer);
+        line += &escape(result);
         writeln!(self.out, "{line}").map_err(|e| format!("to java: {e}"))
     }
 
@@ -238,11 +238,11 @@ fn values(comparer: &mut Comparer) -> Result<(), String> {
                     ("value", key.parse(&text)),
                     ("strict", key.parse_strict(&text)),
                 ] {
-                    let answer = match parsed {
+                    let result = match parsed {
                         Ok(value) => format!("ok {}", value.to_text()),
                         Err(invalid) => invalid.0,
                     };
-                    comparer.ask(&[verb, name, key.name, &escape(&text)], &answer)?;
+                    comparer.ask(&[verb, name, key.name, &escape(&text)], &result)?;
                 }
             }
         }
@@ -432,13 +432,13 @@ fn checks(comparer: &mut Comparer) -> Result<(), String> {
         let (old, new) = (configs(old), configs(new));
         // Kafka's validator receives the complete new configs, with the changes applied.
         let whole = alter::apply(&old, &changes(&new));
-        let answer = match alter::check(&context, *kind, name, &old, &changes(&new)) {
+        let result = match alter::check(&context, *kind, name, &old, &changes(&new)) {
             Ok(()) => "ok".into(),
             Err(refused) => refused.to_string(),
         };
         comparer.ask(
             &["check", kind.name(), name, &pairs(&old), &pairs(&whole)],
-            &answer,
+            &result,
         )?;
     }
     Ok(())
@@ -702,8 +702,8 @@ fn starts(comparer: &mut Comparer) -> Result<(), String> {
         }
         let properties: Properties = all.iter().map(|(key, value)| (*key, *value)).collect();
         let starts = NodeConfig::from_properties(&properties).is_ok();
-        let answer = if starts { "starts" } else { "refused" };
-        comparer.ask(&["start", &pairs(all)], answer)?;
+        let result = if starts { "starts" } else { "refused" };
+        comparer.ask(&["start", &pairs(all)], result)?;
     }
     Ok(())
 }

@@ -95,8 +95,8 @@ fn make_topics(bootstrap: &str) -> Result<(), String> {
                 timeout_ms: 30_000,
                 validate_only: false,
             };
-            let answer = client.call("createTopics", Target::Any, &request).await?;
-            for topic in &answer.topics {
+            let response = client.call("createTopics", Target::Any, &request).await?;
+            for topic in &response.topics {
                 Error::check(topic.error_code, topic.error_message.as_deref())?;
             }
         }

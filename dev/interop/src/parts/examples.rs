@@ -134,11 +134,11 @@ impl Examples {
         words.extend(numbers.iter().map(String::as_str));
         let granted = |n: &i32| if *n < 1000 { "granted" } else { "refused" };
         let lines = (980..1020).map(|n| format!("{n}: {}\n", granted(&n)));
-        let answers: String = lines.collect();
-        self.says(program, &words, &answers)?;
+        let expected: String = lines.collect();
+        self.says(program, &words, &expected)?;
         // After the session timeout, the other server handles the requests of the killed one.
         drop(servers.pop());
-        self.says(program, &words, &answers)?;
+        self.says(program, &words, &expected)?;
         println!(
             "  request_reply.py: 84 requests, 3 servers, 1 killed; 83 answers and 1 timeout as said"
         );

@@ -118,14 +118,14 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
         replace_log(&old.join(&dir), &cluster.data(2).join(&dir))?;
     }
     cluster.launch(2)?;
-    let mut answers = Vec::new();
+    let mut results = Vec::new();
     // One broker leads alone, then the other replicates the whole log.
     for (leader, replicas) in [("2", "2,1"), ("1", "1,2")] {
         assign(cluster, leader)?;
         for topic in TOPICS {
             cluster.wait_led(1, name(topic), leader, leader)?;
         }
-        answers.push(read_all(cluster, kafkas)?);
+        results.push(read_all(cluster, kafkas)?);
         assign(cluster, replicas)?;
         for topic in TOPICS {
             cluster.wait_led(1, name(topic), leader, "1,2")?;
@@ -137,13 +137,13 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
         }
         println!("  copied byte for byte, led by {leader}");
     }
-    let differs = answers[0].iter().zip(&answers[1]).find(|(a, b)| a != b);
+    let differs = results[0].iter().zip(&results[1]).find(|(a, b)| a != b);
     if let Some((theirs, ours)) = differs {
         return Err(format!(
             "Apache Kafka answers {theirs}\nMilena answers {ours}"
         ));
     }
-    println!("  {} answers alike, also by time", answers[0].len());
+    println!("  {} answers alike, also by time", results[0].len());
     compacted_alike(cluster)
 }
 
@@ -193,14 +193,14 @@ fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
 /// Returns what both implementations' consumers read, and the offsets for several timestamps.
 fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, String> {
     let at = cluster.broker(1);
-    let mut answers = Vec::new();
+    let mut results = Vec::new();
     for topic in TOPICS {
         let topic = name(topic);
         for time in TIMES {
             let words = ["--bootstrap-server", &at, "--topic", topic, "--time", time];
-            answers.push(format!("{time}: {}", tool("kafka-get-offsets", &words)?));
+            results.push(format!("{time}: {}", tool("kafka-get-offsets", &words)?));
         }
-        let count = answers[answers.len() - 3].trim().rsplit(':').next();
+        let count = results[results.len() - 3].trim().rsplit(':').next();
         let count = count.unwrap_or_default().to_owned();
         let words = [
             "--bootstrap-server",
@@ -223,9 +223,9 @@ fn read_all(cluster: &Cluster, kafkas: &mut ToolHost) -> Result<Vec<String>, Str
         if ours != kafkas.ok("kafka-console-consumer", &words, "")?.out {
             return Err(format!("the consumers read {topic} otherwise: {ours}"));
         }
-        answers.push(ours);
+        results.push(ours);
     }
-    Ok(answers)
+    Ok(results)
 }
 
 /// A new record rolls the old segment if it is older than `segment.ms`. Both brokers then compact it and must keep the

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use cases::{Case, SETUP, Seen};
 use masks::Masks;
-use worlds::{Answer, Tools, World};
+use worlds::{CaseOutput, Tools, World};
 
 use super::java;
 use super::server::Maker;
@@ -56,7 +56,7 @@ const PREFIXES: &[&str] = &[
 const NOT_YET: &[&str] = &["jmx (there is none here, and the tool says what there is)"];
 
 /// One world's output for each command, or `None` if the tool is missing.
-type Answers = Vec<Option<Answer>>;
+type Outputs = Vec<Option<CaseOutput>>;
 
 pub fn run() -> Result<(), String> {
     let cases = cases::read(&chosen())?;
@@ -100,31 +100,31 @@ fn chosen() -> Vec<&'static str> {
 }
 
 /// Runs every case in both worlds, one after the other.
-fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Answers; 2], String> {
+fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], String> {
     let mut host = match worlds[0].tools {
         Tools::Kafka => Some(ToolHost::start(java::KAFKA)?),
         Tools::Milena => None,
     };
-    let mut answers = [Vec::new(), Vec::new()];
+    let mut outputs = [Vec::new(), Vec::new()];
     for case in cases {
-        for (world, answers) in worlds.iter_mut().zip(&mut answers) {
-            let answer = world.play(case, host.as_mut())?;
-            if case.prefix == SETUP && answer.as_ref().is_some_and(|said| said.status != 0) {
-                return Err(format!("{}: {}: {answer:?}", world.name(), case.command));
+        for (world, outputs) in worlds.iter_mut().zip(&mut outputs) {
+            let output = world.play(case, host.as_mut())?;
+            if case.prefix == SETUP && output.as_ref().is_some_and(|said| said.status != 0) {
+                return Err(format!("{}: {}: {output:?}", world.name(), case.command));
             }
-            answers.push(answer);
+            outputs.push(output);
         }
     }
     for world in worlds {
         world.end()?;
     }
-    Ok(answers)
+    Ok(outputs)
 }
 
 fn report(
     cases: &[Case],
-    reference: &Answers,
-    others: &[(Tools, Maker, Answers)],
+    reference: &Outputs,
+    others: &[(Tools, Maker, Outputs)],
 ) -> Result<(), String> {
     let masks = Masks::new();
     let mut found = GoldenResults::default();
@@ -132,11 +132,11 @@ fn report(
     for (at, case) in cases.iter().enumerate() {
         let wanted = reference[at].as_ref().ok_or("no reference")?;
         let wanted = case.seen(wanted, &masks)?;
-        for (tools, broker, answers) in others {
-            match &answers[at] {
+        for (tools, broker, outputs) in others {
+            match &outputs[at] {
                 None => found.missing(case.tool()),
-                Some(answer) => {
-                    let seen = case.seen(answer, &masks)?;
+                Some(output) => {
+                    let seen = case.seen(output, &masks)?;
                     found.compare(case, (*tools, *broker), &wanted, &seen);
                 }
             }
@@ -146,15 +146,15 @@ fn report(
 }
 
 /// Lists the slowest cases, as a guide to speeding up the run.
-fn slowest(cases: &[Case], reference: &Answers, others: &[(Tools, Maker, Answers)]) {
+fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Maker, Outputs)]) {
     let named = others
         .iter()
         .map(|(tools, broker, all)| (*tools, *broker, all));
     let all = named.chain([(Tools::Kafka, Maker::Kafka, reference)]);
     let mut times: Vec<(Duration, String)> = Vec::new();
-    for (tools, broker, answers) in all {
-        for (case, answer) in cases.iter().zip(answers) {
-            let took = answer.as_ref().map_or(Duration::ZERO, |answer| answer.took);
+    for (tools, broker, outputs) in all {
+        for (case, output) in cases.iter().zip(outputs) {
+            let took = output.as_ref().map_or(Duration::ZERO, |output| output.took);
             times.push((took, place(case, (tools, broker))));
         }
     }

@@ -109,12 +109,12 @@ pub fn compare(
 }
 
 /// Like [`start`], with a pipe from its standard output too.
-pub fn start_answering(name: &str, version: &str, arguments: &[&str]) -> Result<Child, String> {
-    start_answering_with(name, version, arguments, "")
+pub fn start_piped(name: &str, version: &str, arguments: &[&str]) -> Result<Child, String> {
+    start_piped_with(name, version, arguments, "")
 }
 
-/// Like [`start_answering`], with JVM options such as `-Dname=value`.
-pub fn start_answering_with(
+/// Like [`start_piped`], with JVM options such as `-Dname=value`.
+pub fn start_piped_with(
     name: &str,
     version: &str,
     arguments: &[&str],

@@ -51,7 +51,7 @@ struct Kafka {
 
 impl Kafka {
     fn start() -> Result<Kafka, String> {
-        let mut child = java::start_answering("LogFiles", java::KAFKA, &[])?;
+        let mut child = java::start_piped("LogFiles", java::KAFKA, &[])?;
         let input = Some(child.stdin.take().ok_or("no pipe to java")?);
         let output = child.stdout.take().ok_or("no pipe from java")?;
         Ok(Kafka {
@@ -61,7 +61,7 @@ impl Kafka {
         })
     }
 
-    fn answer(&mut self, command: &str) -> Result<String, String> {
+    fn execute(&mut self, command: &str) -> Result<String, String> {
         let input = self.input.as_mut().ok_or("java was told to end")?;
         writeln!(input, "{command}").map_err(|e| format!("to java: {e}"))?;
         let mut line = String::new();
@@ -180,17 +180,17 @@ impl Life {
     fn open(&mut self, kafka: &mut Kafka, clean: bool, start: &str) -> Result<(), String> {
         let [ours, theirs] = self.dirs.clone();
         let rest = format!("{clean} 0 {start} {}", self.options);
-        let expected = kafka.answer(&format!("open {} {rest}", theirs.display()))?;
-        let answer = self
+        let expected = kafka.execute(&format!("open {} {rest}", theirs.display()))?;
+        let actual = self
             .ours
-            .answer(&format!("open {} {rest}", ours.display()), None)?;
-        self.same("open", &answer, &expected)
+            .execute(&format!("open {} {rest}", ours.display()), None)?;
+        self.same("open", &actual, &expected)
     }
 
     fn both(&mut self, kafka: &mut Kafka, command: &str) -> Result<(), String> {
-        let expected = kafka.answer(command)?;
-        let answer = self.ours.answer(command, None)?;
-        self.same(command, &answer, &expected)
+        let expected = kafka.execute(command)?;
+        let actual = self.ours.execute(command, None)?;
+        self.same(command, &actual, &expected)
     }
 
     fn same(&mut self, command: &str, ours: &str, kafkas: &str) -> Result<(), String> {
@@ -243,13 +243,13 @@ impl Life {
         self.both(kafka, &format!("end {epoch}"))?;
         self.both(kafka, "time -3")?;
         let command = format!("time {}", self.prng.below(self.clock as u64 + 20));
-        let expected = kafka.answer(&command)?;
-        let answer = self.ours.answer(&command, None)?;
+        let expected = kafka.execute(&command)?;
+        let actual = self.ours.execute(&command, None)?;
         // Kafka finds nothing if the first matching record is below the log start offset.
         if expected == "none" && self.ours.starts_inside_a_segment() {
             Ok(())
         } else {
-            self.same(&command, &answer, &expected)
+            self.same(&command, &actual, &expected)
         }
     }
 
@@ -262,21 +262,21 @@ impl Life {
         let bytes = batch.to_bytes();
         let end = self.ours.range().1;
         let command = format!("append {origin} {} {}", self.epoch, hex(&bytes));
-        let expected = kafka.answer(&command)?;
-        let answer = self.ours.answer(&command, Some(vec![batch]))?;
-        let is_known = self.is_known_to_us_alone(end, &answer, &expected);
+        let expected = kafka.execute(&command)?;
+        let actual = self.ours.execute(&command, Some(vec![batch]))?;
+        let is_known = self.is_known_to_us_alone(end, &actual, &expected);
         if !is_known {
-            self.same(&command[..command.len().min(60)], &answer, &expected)?;
+            self.same(&command[..command.len().min(60)], &actual, &expected)?;
         }
         // Kafka rolls a full segment before it validates the append, and Milena afterwards.
         let rolled = kafka
-            .answer("describe")?
+            .execute("describe")?
             .ends_with(&format!(",{}+0", self.ours.range().1));
         if rolled && self.ours.range().1 > end {
             return Err("the active segment is empty after an append".into());
         }
         if rolled {
-            self.ours.answer("roll", None)?;
+            self.ours.execute("roll", None)?;
         }
         Ok(!expected.starts_with("refused"))
     }
@@ -294,15 +294,15 @@ impl Life {
     /// If a slice ends at an index entry, Kafka's search may use the next entry and return one extra transaction.
     fn aborted(&mut self, kafka: &mut Kafka, from: i64, bytes: u64) -> Result<(), String> {
         let command = format!("aborted {from} {bytes}");
-        let expected = kafka.answer(&command)?;
-        let answer = self.ours.answer(&command, None)?;
-        let (size, ours) = answer.split_once(' ').unwrap_or((&answer, ""));
+        let expected = kafka.execute(&command)?;
+        let actual = self.ours.execute(&command, None)?;
+        let (size, ours) = actual.split_once(' ').unwrap_or((&actual, ""));
         let (their_size, theirs) = expected.split_once(' ').unwrap_or((&expected, ""));
         let is_theirs = |txn: &str| txn.is_empty() || theirs.split(',').any(|other| txn == other);
         if size == their_size && ours.split(',').all(is_theirs) {
             Ok(())
         } else {
-            self.same(&command, &answer, &expected)
+            self.same(&command, &actual, &expected)
         }
     }
 
@@ -313,10 +313,10 @@ impl Life {
         let keys = 3 + self.prng.below(30);
         let Cleanings { to, now, .. } = self.cleanings;
         let command = format!("clean {to} {keys} {now}");
-        let expected = kafka.answer(&command)?;
-        let answer = self.ours.answer(&command, None)?;
-        self.same(&command, &answer, &expected)?;
-        if let Some(to) = answer.split(' ').nth(2).and_then(|word| word.parse().ok()) {
+        let expected = kafka.execute(&command)?;
+        let actual = self.ours.execute(&command, None)?;
+        self.same(&command, &actual, &expected)?;
+        if let Some(to) = actual.split(' ').nth(2).and_then(|word| word.parse().ok()) {
             self.cleanings.to = to;
             self.cleanings.count += 1;
         }
@@ -446,9 +446,9 @@ impl Life {
             batches.push(batch);
         }
         let command = format!("append REPLICATION {} {}", self.epoch, hex(&bytes));
-        let expected = kafka.answer(&command)?;
-        let answer = self.ours.answer(&command, Some(batches))?;
-        self.same("append REPLICATION", &answer, &expected)
+        let expected = kafka.execute(&command)?;
+        let actual = self.ours.execute(&command, Some(batches))?;
+        self.same("append REPLICATION", &actual, &expected)
     }
 
     /// Moves the log start to a batch boundary. Inside a batch, Kafka's last stable offset would fall below the log

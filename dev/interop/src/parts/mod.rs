@@ -1,6 +1,6 @@
 //! `cargo xtask interop`: tests Milena against Apache Kafka's published jars. Requires JDK 17 and Maven.
 
-mod answers;
+mod responses;
 mod archive;
 mod avro;
 mod batches;
@@ -287,7 +287,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "answers",
         "valid and invalid requests to Apache Kafka and to Milena, with responses compared field by field",
-        answers::run,
+        responses::run,
     ),
     (
         "goldens",

@@ -221,13 +221,13 @@ impl Clients<'_> {
             "-d",
             "grant_type=client_credentials",
         ];
-        let answer = Command::new("curl")
+        let response = Command::new("curl")
             .args(request)
             .arg(format!("{plain}/token"))
             .output();
-        let answer = answer.map_err(|e| format!("curl: {e}"))?;
-        let answer = String::from_utf8_lossy(&answer.stdout).into_owned();
-        let token = answer
+        let response = response.map_err(|e| format!("curl: {e}"))?;
+        let response = String::from_utf8_lossy(&response.stdout).into_owned();
+        let token = response
             .split('"')
             .nth(3)
             .ok_or("the issuer gives no token")?;

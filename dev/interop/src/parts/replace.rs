@@ -96,7 +96,7 @@ impl Work {
         let bootstrap = bootstrap.join(",");
         let rate = load.records_per_second.to_string();
         let words = [&*bootstrap, PLAIN, IN_TRANSACTIONS, &rate];
-        let mut child = java::start_answering("Workload", java::KAFKA, &words)?;
+        let mut child = java::start_piped("Workload", java::KAFKA, &words)?;
         let (asks, tells) = (child.stdin.take(), child.stdout.take());
         let (asks, tells) = asks.zip(tells).ok_or("no pipes")?;
         Ok(Work {

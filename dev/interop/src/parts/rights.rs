@@ -24,7 +24,7 @@ use rights_table::{Node, On};
 
 const FILE: &str = "dev/interop/rights.txt";
 const PASSWORD: &str = "pw";
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run() -> Result<(), String> {
     java::needed()?;
@@ -119,8 +119,8 @@ struct Connection {
 impl Connection {
     fn log_in(address: &str, user: &str) -> Connection {
         let address: SocketAddr = address.parse().expect("an address of our own");
-        let stream = TcpStream::connect_timeout(&address, ANSWER_LIMIT).expect("it listens");
-        let limited = stream.set_read_timeout(Some(ANSWER_LIMIT));
+        let stream = TcpStream::connect_timeout(&address, RESPONSE_TIMEOUT).expect("it listens");
+        let limited = stream.set_read_timeout(Some(RESPONSE_TIMEOUT));
         limited.and(stream.set_nodelay(true)).expect("options");
         let mut connection = Connection { stream };
         let mechanism = Str::from_static("PLAIN");
@@ -137,8 +137,8 @@ impl Connection {
         let bytes = bytes.expect("a request that can be sent");
         self.stream.write_all(&bytes).expect("it can be sent");
         let mut length = [0; 4];
-        let answered = self.stream.read_exact(&mut length);
-        answered.unwrap_or_else(|e| panic!("{:?} v{version} is not answered: {e}", R::API_KEY));
+        let read = self.stream.read_exact(&mut length);
+        read.unwrap_or_else(|e| panic!("{:?} v{version} is not answered: {e}", R::API_KEY));
         let mut frame = vec![0; u32::from_be_bytes(length) as usize];
         self.stream.read_exact(&mut frame).expect("a whole answer");
         call::decode::<R>(frame.into(), version).expect("an answer of this kind")

@@ -65,7 +65,7 @@ fn storms(cluster: &Cluster) -> Result<Vec<Storm>, String> {
     let bootstrap = BROKERS.map(|(id, _)| cluster.broker(id)).join(",");
     let java = |topic, release| {
         let words = [bootstrap.as_str(), "storm", topic, RECORDS];
-        let child = java::start_answering("ShareFacts", release, &words)?;
+        let child = java::start_piped("ShareFacts", release, &words)?;
         Ok::<_, String>(Storm { topic, child })
     };
     let program = java::root().join("dev/interop/python/shares.py");

@@ -60,7 +60,7 @@ fn start(maker: Maker, place: &Place) -> Result<Server, String> {
 fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, String> {
     let bootstrap = place.bootstrap();
     let words = [&[bootstrap.as_str()], words].concat();
-    let child = java::start_answering("ShareFacts", release, &words)?;
+    let child = java::start_piped("ShareFacts", release, &words)?;
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {

@@ -95,7 +95,7 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
     let state = place.root.path().join("state").display().to_string();
     let words = [&place.bootstrap(), &of.records.to_string(), &state];
     let words = words.map(String::as_str);
-    let mut application = java::start_answering(of.program, of.release, &words)?;
+    let mut application = java::start_piped(of.program, of.release, &words)?;
     let stdout = application.stdout.take().ok_or("no pipe from java")?;
     let (mut at, mut group, mut done) = (0, String::new(), false);
     for line in BufReader::new(stdout).lines() {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::dashboards::page::{self, Page};
 use super::place::Place;
 use super::server::{End, Maker, Server, milena};
-use super::{answers, java};
+use super::{responses, java};
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// A client's final push is retained for three intervals, which must last until the other client has exited.
@@ -19,7 +19,7 @@ const RECORDS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(30);
 
 pub fn run() -> Result<(), String> {
-    answers::compare(&["telemetry"])?;
+    responses::compare(&["telemetry"])?;
     let place = Place::standalone()?;
     let [port] = milena_testkit::free_ports();
     let file = File::options().append(true).open(place.properties());

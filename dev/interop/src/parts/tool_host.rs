@@ -13,7 +13,7 @@ const TOOL_MS_MAX: u32 = 90_000;
 /// The exit status of a tool that timed out.
 const LATE: i32 = 124;
 /// A fallback in case the process fails to enforce that timeout itself.
-const ANSWER_LIMIT: Duration = Duration::from_millis(TOOL_MS_MAX as u64 + 30_000);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(TOOL_MS_MAX as u64 + 30_000);
 
 /// A tool's exit status and output.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub struct ToolHost {
     version: &'static str,
     child: Child,
     pipe: ChildStdin,
-    answers: Receiver<Said>,
+    outputs: Receiver<Said>,
     mains: BTreeMap<String, String>,
     pub invocations: u32,
 }
@@ -40,13 +40,13 @@ impl ToolHost {
 
     /// Starts the JVM with options in the format of `KAFKA_OPTS`.
     pub fn start_with(version: &'static str, options: &str) -> Result<ToolHost, String> {
-        let mut child = java::start_answering_with("Tools", version, &[], options)?;
+        let mut child = java::start_piped_with("Tools", version, &[], options)?;
         let pipe = child.stdin.take().ok_or("no pipe to java")?;
         let stdout = child.stdout.take().ok_or("no pipe from java")?;
-        let (sender, answers) = channel();
+        let (sender, outputs) = channel();
         std::thread::spawn(move || {
             let mut stdout = BufReader::new(stdout);
-            while let Ok(said) = answer(&mut stdout) {
+            while let Ok(said) = read_output(&mut stdout) {
                 if sender.send(said).is_err() {
                     return;
                 }
@@ -56,7 +56,7 @@ impl ToolHost {
             version,
             child,
             pipe,
-            answers,
+            outputs,
             mains: BTreeMap::new(),
             invocations: 0,
         })
@@ -68,7 +68,7 @@ impl ToolHost {
         let sent = self.send(&main, words, typed);
         sent.map_err(|e| format!("{tool} {}: no JVM to run it: {e}", self.version))?;
         self.invocations += 1;
-        let said = self.answers.recv_timeout(ANSWER_LIMIT);
+        let said = self.outputs.recv_timeout(RESPONSE_TIMEOUT);
         let said = said.map_err(|e| format!("{tool} {} {words:?}: {e}", self.version))?;
         match said.status {
             LATE => Err(format!(
@@ -125,7 +125,7 @@ impl Drop for ToolHost {
     }
 }
 
-fn answer(stdout: &mut BufReader<ChildStdout>) -> std::io::Result<Said> {
+fn read_output(stdout: &mut BufReader<ChildStdout>) -> std::io::Result<Said> {
     let status = number(stdout)?;
     Ok(Said {
         status,

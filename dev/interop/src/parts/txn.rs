@@ -27,7 +27,7 @@ struct Clients {
 
 impl Clients {
     fn start(bootstrap: &str) -> Result<Clients, String> {
-        let mut child = java::start_answering("Transactions", java::KAFKA, &["say", bootstrap])?;
+        let mut child = java::start_piped("Transactions", java::KAFKA, &["say", bootstrap])?;
         let input = child.stdin.take().ok_or("no pipe to java")?;
         let output = child.stdout.take().ok_or("no pipe from java")?;
         Ok(Clients {

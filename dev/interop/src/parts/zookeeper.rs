@@ -49,8 +49,8 @@ impl ZooKeeper {
         let log = self.dir.join("log");
         self.running = Some(Server::launch(Maker::Kafka, command, &log)?);
         let port = self.port;
-        let answers = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
-        wait("ZooKeeper serves", answers)
+        let is_listening = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
+        wait("ZooKeeper serves", is_listening)
     }
 
     pub fn go(&mut self) -> Result<(), String> {

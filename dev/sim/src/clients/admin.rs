@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use milena_base::{ErrorCode, TopicPartition, Uuid};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::{
     AddRaftVoterRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
     IncrementalAlterConfigsRequest, RemoveRaftVoterRequest,
@@ -133,9 +133,9 @@ impl Admin {
     }
 
     /// Whether an operation has completed or was abandoned.
-    fn is_done(&mut self, wish: &Wish, answer: Option<Answered>, cx: &mut Cx<'_>) -> bool {
-        let is_answered = answer.is_some();
-        let code = answer.and_then(|answer| code_of(wish, answer));
+    fn is_done(&mut self, wish: &Wish, response: Option<RawResponse>, cx: &mut Cx<'_>) -> bool {
+        let has_response = response.is_some();
+        let code = response.and_then(|response| code_of(wish, response));
         if code != Some(ErrorCode::None) {
             cx.note(format!("{wish:?}: {code:?}"));
         }
@@ -147,7 +147,7 @@ impl Admin {
             Wish::Delete(..) => matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId)),
             Wish::ConfigureShareGroup(..) => code == Some(ErrorCode::None),
             Wish::Trim(..) | Wish::Configure(..) => {
-                if !is_answered {
+                if !has_response {
                     self.deletes_after = cx.now + COMES_WITHIN;
                 }
                 true
@@ -204,12 +204,12 @@ impl Actor for Admin {
         Ok(())
     }
 
-    fn answered(&mut self, _: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, _: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         self.asked = false;
         let Some(wish) = self.wishes.pop_front() else {
             return Ok(());
         };
-        if self.is_done(&wish, answer, cx) {
+        if self.is_done(&wish, response, cx) {
             self.done += 1;
         } else {
             self.wishes.push_front(wish);
@@ -236,26 +236,26 @@ impl Actor for Admin {
 }
 
 /// The operation's error code, or `None` if it is unknown.
-fn code_of(wish: &Wish, answer: Answered) -> Option<ErrorCode> {
+fn code_of(wish: &Wish, response: RawResponse) -> Option<ErrorCode> {
     let code = match wish {
         Wish::Create(..) => {
-            let said = answer.decode::<CreateTopicsRequest>().ok()?;
+            let said = response.decode::<CreateTopicsRequest>().ok()?;
             said.topics.first()?.error_code
         }
         Wish::Delete(..) => {
-            let said = answer.decode::<DeleteTopicsRequest>().ok()?;
+            let said = response.decode::<DeleteTopicsRequest>().ok()?;
             said.responses.first()?.error_code
         }
         Wish::Trim(..) => {
-            let said = answer.decode::<DeleteRecordsRequest>().ok()?;
+            let said = response.decode::<DeleteRecordsRequest>().ok()?;
             said.topics.first()?.partitions.first()?.error_code
         }
         Wish::ConfigureShareGroup(..) => {
-            let said = answer.decode::<IncrementalAlterConfigsRequest>().ok()?;
+            let said = response.decode::<IncrementalAlterConfigsRequest>().ok()?;
             said.responses.first()?.error_code
         }
-        Wish::AddVoter(..) => answer.decode::<AddRaftVoterRequest>().ok()?.error_code,
-        Wish::RemoveVoter(..) => answer.decode::<RemoveRaftVoterRequest>().ok()?.error_code,
+        Wish::AddVoter(..) => response.decode::<AddRaftVoterRequest>().ok()?.error_code,
+        Wish::RemoveVoter(..) => response.decode::<RemoveRaftVoterRequest>().ok()?.error_code,
         _ => 0,
     };
     ErrorCode::from_code(code)

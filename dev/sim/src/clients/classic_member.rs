@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::consumer_protocol_assignment::TopicPartition;
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::leave_group_request::MemberIdentity;
@@ -151,17 +151,17 @@ impl ClassicMember {
     /// Handles a response, and returns the assignment in it, if any.
     pub fn take(
         &mut self,
-        answer: Answered,
+        response: RawResponse,
         view: &View,
     ) -> (ErrorCode, Option<Vec<TopicIdPartition>>) {
         let mut brought = None;
         let code = match &self.step {
             Step::Join => {
-                let said = answer.decode::<JoinGroupRequest>().unwrap_or_default();
+                let said = response.decode::<JoinGroupRequest>().unwrap_or_default();
                 super::member::code(self.joined(said, view))
             }
             Step::Sync(_) => {
-                let said = answer.decode::<SyncGroupRequest>().unwrap_or_default();
+                let said = response.decode::<SyncGroupRequest>().unwrap_or_default();
                 let code = super::member::code(said.error_code);
                 if code.is_none() {
                     self.step = Step::Beat;
@@ -170,7 +170,7 @@ impl ClassicMember {
                 code
             }
             Step::Beat => {
-                let said = answer.decode::<HeartbeatRequest>();
+                let said = response.decode::<HeartbeatRequest>();
                 super::member::code(said.unwrap_or_default().error_code)
             }
             Step::Leave => ErrorCode::UnknownMemberId,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::TopicIdPartition;
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::FetchRequest;
 use milena_testkit::history::{Op, Outcome, Step};
 
@@ -87,13 +87,13 @@ impl Actor for Consumer {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
             return Ok(());
         }
         let began = self.asked.remove(&tag).map_or(cx.now, |(_, began)| began);
-        match answer.map(Answered::decode::<FetchRequest>) {
+        match response.map(RawResponse::decode::<FetchRequest>) {
             Some(Ok(response)) if response.error_code == 0 => {
                 for topic in response.responses {
                     for data in topic.partitions {

@@ -1,6 +1,6 @@
 //! A client's cache of its group and transaction coordinators.
 
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::{FindCoordinatorRequest, Str};
 
 use super::{Cx, METADATA_TAG};
@@ -49,10 +49,10 @@ impl Coordinators {
     }
 
     /// Returns whether a coordinator was found.
-    pub fn learn(&mut self, tag: u64, answer: Option<Answered>) -> bool {
+    pub fn learn(&mut self, tag: u64, response: Option<RawResponse>) -> bool {
         let at = (tag - TAGS) as usize;
         self.asked[at] = false;
-        let said = answer.and_then(|answer| answer.decode::<FindCoordinatorRequest>().ok());
+        let said = response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
         let found = said.and_then(|said| said.coordinators.into_iter().next());
         let found = found.filter(|found| found.error_code == 0 && found.node_id > 0);
         self.known[at] = found.map(|found| found.node_id as usize - 1);

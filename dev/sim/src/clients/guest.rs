@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_metadata::Image;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, Str};
@@ -87,11 +87,11 @@ impl Actor for Guest {
     }
 
     /// [51]: if the ACLs did not change during the request, they determine the response.
-    fn answered(&mut self, _: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, _: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         let Some((node, before)) = self.asked.take() else {
             return Ok(());
         };
-        let said = answer.and_then(|answer| answer.decode::<MetadataRequest>().ok());
+        let said = response.and_then(|response| response.decode::<MetadataRequest>().ok());
         let said = said.and_then(|said| said.topics.into_iter().next());
         let (Some(topic), Some(shown)) = (said, before) else {
             return Ok(());

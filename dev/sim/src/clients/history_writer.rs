@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use milena_base::Timestamp;
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
 use super::producer::{PRODUCE_VERSION, request};
@@ -68,9 +68,9 @@ impl Actor for HistoryWriter {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
         }
         Ok(())
     }

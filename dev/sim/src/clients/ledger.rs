@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_commit_without_an_answer_counts_once_it_is_read_back() {
+    fn a_commit_without_a_response_counts_once_it_is_read_back() {
         let id = TopicIdPartition::new(Uuid::ZERO, 0);
         let mut ledger = Ledger::default();
         ledger.tries(&[(id, 11)]);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -225,7 +225,7 @@ impl Member {
     }
 
     /// [29]: a member that keeps a partition is its only owner.
-    fn heartbeat_answered(
+    fn on_heartbeat_response(
         &mut self,
         (coordinator, kept): (usize, &[TopicIdPartition]),
         said: ConsumerGroupHeartbeatResponse,
@@ -269,11 +269,11 @@ impl Member {
     fn assigned_by_leader(
         &mut self,
         coordinator: usize,
-        answer: Answered,
+        response: RawResponse,
         now: Time,
     ) -> Result<ErrorCode, crate::partition_checks::Broken> {
         let classic = self.classic.as_mut().expect("it was asked for it");
-        let (code, brought) = classic.take(answer, &self.view);
+        let (code, brought) = classic.take(response, &self.view);
         self.name = classic.member.clone();
         self.epoch = classic.epoch();
         self.heartbeat_at = now + HEARTBEAT_EVERY;
@@ -364,10 +364,10 @@ impl Member {
         &mut self,
         asked: &MemberRequest,
         asked_at: Time,
-        answer: Option<Answered>,
+        response: Option<RawResponse>,
         cx: &Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
-        let Some(answer) = answer else {
+        let Some(response) = response else {
             if let MemberRequest::Commit(moved) = asked {
                 self.ledger.borrow_mut().lost(moved);
             }
@@ -375,28 +375,28 @@ impl Member {
         };
         let code = match asked {
             MemberRequest::Heartbeat(coordinator, owned) => {
-                let said = answer.decode::<ConsumerGroupHeartbeatRequest>();
+                let said = response.decode::<ConsumerGroupHeartbeatRequest>();
                 let said = said.unwrap_or_default();
                 let code = code(said.error_code);
                 if code.is_none() {
-                    self.heartbeat_answered((*coordinator, owned), said, asked_at, cx)?;
+                    self.on_heartbeat_response((*coordinator, owned), said, asked_at, cx)?;
                 }
                 code
             }
             MemberRequest::ClassicMember(coordinator) => {
-                self.assigned_by_leader(*coordinator, answer, cx.now)?
+                self.assigned_by_leader(*coordinator, response, cx.now)?
             }
             MemberRequest::Recall(least) => {
-                let said = answer.decode::<OffsetFetchRequest>();
+                let said = response.decode::<OffsetFetchRequest>();
                 self.recalled(least, said.unwrap_or_default())?
             }
             MemberRequest::Commit(moved) => {
                 self.commit_at = cx.now + COMMIT_EVERY;
-                let said = answer.decode::<OffsetCommitRequest>();
+                let said = response.decode::<OffsetCommitRequest>();
                 self.committed(moved, said.unwrap_or_default())
             }
             MemberRequest::Fetch => {
-                let said = answer.decode::<FetchRequest>();
+                let said = response.decode::<FetchRequest>();
                 self.fetched(said.unwrap_or_default(), cx)?
             }
         };
@@ -416,14 +416,14 @@ impl Actor for Member {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
         } else if Coordinators::asked(tag) {
-            let found = self.coordinators.learn(tag, answer);
+            let found = self.coordinators.learn(tag, response);
             self.again_at = cx.now + if found { 0 } else { AGAIN };
         } else if let Some((_, at, asked)) = self.asked.take_if(|(known, ..)| *known == tag) {
-            match self.take(&asked, at, answer, cx)? {
+            match self.take(&asked, at, response, cx)? {
                 Some(ErrorCode::None) => {}
                 Some(
                     code @ (ErrorCode::FencedMemberEpoch

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_base::{Prng, TopicIdPartition, Uuid};
-use milena_broker::{Answered, PeerRequest};
+use milena_broker::{RawResponse, PeerRequest};
 use milena_connection::LinkOptions;
 use milena_protocol::{MetadataRequest, MetadataResponse, Request};
 use milena_testkit::history::Op;
@@ -83,7 +83,7 @@ pub trait Actor {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check;
 
     /// Handles a response. `None` means that there was none, so the outcome is unknown.
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check;
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check;
 
     /// When it must be called next.
     fn wakes_at(&self) -> Time;
@@ -176,9 +176,9 @@ impl View {
             .map(|(name, _)| &**name)
     }
 
-    pub fn learn(&mut self, answer: Option<Answered>, now: Time) {
+    pub fn learn(&mut self, response: Option<RawResponse>, now: Time) {
         self.asked = false;
-        let decoded = answer.map(Answered::decode::<MetadataRequest>);
+        let decoded = response.map(RawResponse::decode::<MetadataRequest>);
         let Some(Ok(response)) = decoded else {
             return;
         };

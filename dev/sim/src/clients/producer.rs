@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Timestamp, TopicIdPartition};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_protocol::{InitProducerIdRequest, ProduceRequest, Records};
@@ -230,14 +230,14 @@ impl Producer {
         }
     }
 
-    fn produced(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn produced(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         let has = |lane: &Lane| lane.batches.iter().position(|b| b.tag == Some(tag));
         let Some((target, at)) = self.lanes.iter().find_map(|(t, l)| Some((*t, has(l)?))) else {
             return Ok(());
         };
         let lane = self.lanes.get_mut(&target).expect("it was just found");
         lane.batches[at].tag = None;
-        let decoded = answer.map(Answered::decode::<ProduceRequest>);
+        let decoded = response.map(RawResponse::decode::<ProduceRequest>);
         let told = match decoded {
             Some(Ok(response)) => response
                 .responses
@@ -383,12 +383,12 @@ impl Actor for Producer {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         match tag {
-            METADATA_TAG => self.view.learn(answer, cx.now),
+            METADATA_TAG => self.view.learn(response, cx.now),
             INIT_TAG => {
                 self.init_asked = false;
-                let decoded = answer.map(Answered::decode::<InitProducerIdRequest>);
+                let decoded = response.map(RawResponse::decode::<InitProducerIdRequest>);
                 match decoded {
                     Some(Ok(response)) if response.error_code == 0 => {
                         self.id = Some((response.producer_id, response.producer_epoch));
@@ -396,7 +396,7 @@ impl Actor for Producer {
                     other => cx.note(format!("no producer id: {other:?}")),
                 }
             }
-            tag => self.produced(tag, answer, cx)?,
+            tag => self.produced(tag, response, cx)?,
         }
         self.send(cx);
         Ok(())

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use milena_base::{Epoch, ErrorCode, Offset, TopicIdPartition};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, batches};
@@ -132,12 +132,12 @@ impl Actor for Rereader {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
             return Ok(());
         }
-        let response = answer.and_then(|answer| answer.decode::<FetchRequest>().ok());
+        let response = response.and_then(|response| response.decode::<FetchRequest>().ok());
         let data = response.and_then(|mut response| response.responses.pop()?.partitions.pop());
         let Some(((id, leader), data)) = self.asked.take().zip(data) else {
             self.view.doubt();

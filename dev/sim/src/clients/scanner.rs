@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::{FetchRequest, Records};
 use milena_records::{Limits, batches};
 
@@ -92,8 +92,8 @@ impl Scanner {
     }
 
     /// Handles a fetch response. Returns false if the leader must be looked up again.
-    fn take(&mut self, answer: Option<Answered>) -> bool {
-        let said = answer.and_then(|answer| answer.decode::<FetchRequest>().ok());
+    fn take(&mut self, response: Option<RawResponse>) -> bool {
+        let said = response.and_then(|response| response.decode::<FetchRequest>().ok());
         let topic = said.and_then(|said| said.responses.into_iter().next());
         let Some(topic) = topic else {
             return false;
@@ -169,11 +169,11 @@ impl Actor for Scanner {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
         } else if self.asked.take_if(|asked| *asked == tag).is_some() {
-            if self.take(answer) {
+            if self.take(response) {
                 self.finish(cx)?
             } else {
                 self.view.doubt()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use milena_base::{ErrorCode, Prng, TopicIdPartition, Uuid};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::describe_producers_request::TopicRequest;
 use milena_protocol::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
@@ -236,7 +236,7 @@ impl ShareMember {
         Some(ShareRequest::Left)
     }
 
-    fn heartbeat_answered(&mut self, said: ShareGroupHeartbeatResponse, now: Time) {
+    fn on_heartbeat_response(&mut self, said: ShareGroupHeartbeatResponse, now: Time) {
         self.epoch = said.member_epoch;
         self.heartbeat_at = now + HEARTBEAT_EVERY;
         if let Some(assignment) = said.assignment {
@@ -304,10 +304,10 @@ impl ShareMember {
         &mut self,
         asked: &ShareRequest,
         at: Time,
-        answer: Option<Answered>,
+        response: Option<RawResponse>,
         cx: &mut Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
-        let Some(answer) = answer else {
+        let Some(response) = response else {
             if let ShareRequest::Fetch(fetch) = asked {
                 let mut stories = self.stories.borrow_mut();
                 stories.lost(fetch.led.iter().map(|(id, _)| *id));
@@ -318,20 +318,20 @@ impl ShareMember {
         };
         let code = match asked {
             ShareRequest::Heartbeat => {
-                let said = answer.decode::<ShareGroupHeartbeatRequest>();
+                let said = response.decode::<ShareGroupHeartbeatRequest>();
                 let said = said.unwrap_or_default();
                 let code = code(said.error_code);
                 if code.is_none() {
-                    self.heartbeat_answered(said, cx.now);
+                    self.on_heartbeat_response(said, cx.now);
                 }
                 code
             }
             ShareRequest::Fetch(fetch) => {
-                let said = answer.decode::<ShareFetchRequest>();
+                let said = response.decode::<ShareFetchRequest>();
                 self.fetched(fetch, at, said.unwrap_or_default(), cx)?
             }
             ShareRequest::Left => {
-                let said = answer.decode::<DescribeProducersRequest>();
+                let said = response.decode::<DescribeProducersRequest>();
                 let mut stories = self.stories.borrow_mut();
                 for topic in said.unwrap_or_default().topics {
                     let id = self.view.ids.get(topic.name.as_str()).copied();
@@ -390,14 +390,14 @@ impl Actor for ShareMember {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
         } else if Coordinators::asked(tag) {
-            let found = self.coordinators.learn(tag, answer);
+            let found = self.coordinators.learn(tag, response);
             self.again_at = cx.now + if found { 0 } else { AGAIN };
         } else if let Some((_, at, asked)) = self.asked.take_if(|(known, ..)| *known == tag) {
-            match self.take(&asked, at, answer, cx)? {
+            match self.take(&asked, at, response, cx)? {
                 Some(ErrorCode::None) => {}
                 Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
                     self.epoch = 0;

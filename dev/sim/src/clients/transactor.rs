@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use milena_base::{ErrorCode, TopicIdPartition};
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
     OffsetFetchRequest, ProduceRequest, Str, TxnOffsetCommitRequest,
@@ -244,20 +244,20 @@ impl Transactor {
     fn take(
         &mut self,
         step: Step,
-        answer: Option<Answered>,
+        response: Option<RawResponse>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
-        let Some(answer) = answer else {
+        let Some(response) = response else {
             return Ok(None);
         };
         let code = match step {
-            Step::Init => answer.decode::<InitProducerIdRequest>().ok().map(|said| {
+            Step::Init => response.decode::<InitProducerIdRequest>().ok().map(|said| {
                 if said.error_code == 0 {
                     self.goes_on_as((said.producer_id, said.producer_epoch));
                 }
                 said.error_code
             }),
             Step::Recall => {
-                let said = answer.decode::<OffsetFetchRequest>().ok();
+                let said = response.decode::<OffsetFetchRequest>().ok();
                 let (code, offset) = said.map_or((-1, -1), requests::recalled);
                 if code == 0 {
                     self.recalled(offset)?;
@@ -265,11 +265,11 @@ impl Transactor {
                 Some(code)
             }
             Step::Add => {
-                let said = answer.decode::<AddPartitionsToTxnRequest>().ok();
+                let said = response.decode::<AddPartitionsToTxnRequest>().ok();
                 said.map(requests::added)
             }
             Step::Write(at) => {
-                let said = answer.decode::<ProduceRequest>().ok();
+                let said = response.decode::<ProduceRequest>().ok();
                 said.map(|said| {
                     let (code, base) = requests::written(said);
                     if code == 0 {
@@ -279,14 +279,14 @@ impl Transactor {
                 })
             }
             Step::AddOffsets => {
-                let said = answer.decode::<AddOffsetsToTxnRequest>().ok();
+                let said = response.decode::<AddOffsetsToTxnRequest>().ok();
                 said.map(|said| said.error_code)
             }
             Step::CommitOffset => {
-                let said = answer.decode::<TxnOffsetCommitRequest>().ok();
+                let said = response.decode::<TxnOffsetCommitRequest>().ok();
                 said.map(requests::offset_committed)
             }
-            Step::End { .. } => answer.decode::<EndTxnRequest>().ok().map(|said| {
+            Step::End { .. } => response.decode::<EndTxnRequest>().ok().map(|said| {
                 if said.error_code == 0 && self.implicit {
                     self.goes_on_as((said.producer_id, said.producer_epoch));
                 }
@@ -421,16 +421,16 @@ impl Actor for Transactor {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
         } else if Coordinators::asked(tag) {
-            let found = self.coordinators.learn(tag, answer);
+            let found = self.coordinators.learn(tag, response);
             self.again_at = cx.now + if found { 0 } else { AGAIN };
         } else if self.asked == Some(tag) {
             self.asked = None;
             let step = *self.steps.front().expect("it was asked for a step");
-            let code = self.take(step, answer)?;
+            let code = self.take(step, response)?;
             self.judge(step, code, cx);
         }
         self.go_on(cx);

@@ -1,6 +1,6 @@
 //! A producer for the topic with unclean elections. It has no producer id, uses `acks=1` and never retries.
 
-use milena_broker::Answered;
+use milena_broker::RawResponse;
 use milena_protocol::ProduceRequest;
 
 use super::producer::{PRODUCE_VERSION, Writes, batch_bytes, request};
@@ -47,9 +47,9 @@ impl Actor for UncleanWriter {
         Ok(())
     }
 
-    fn answered(&mut self, tag: u64, answer: Option<Answered>, cx: &mut Cx<'_>) -> Check {
+    fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
-            self.view.learn(answer, cx.now);
+            self.view.learn(response, cx.now);
         } else {
             self.is_waiting = false;
         }

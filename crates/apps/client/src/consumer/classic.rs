@@ -147,16 +147,16 @@ impl Consumer {
         if self.group().join_number != join_number {
             return Ok(());
         }
-        let answer = match result {
-            Ok(answer) => answer,
+        let response = match result {
+            Ok(response) => response,
             Err(error) => return self.group_failed(&error),
         };
-        let code = ErrorCode::from_code(answer.error_code).unwrap_or(ErrorCode::UnknownServerError);
+        let code = ErrorCode::from_code(response.error_code).unwrap_or(ErrorCode::UnknownServerError);
         match code {
-            ErrorCode::None => self.sync(answer).await,
+            ErrorCode::None => self.sync(response).await,
             ErrorCode::MemberIdRequired => {
                 let group = self.group();
-                group.member_id = answer.member_id.detached();
+                group.member_id = response.member_id.detached();
                 group.rejoin(Instant::now());
                 Ok(())
             }
@@ -286,9 +286,9 @@ impl Consumer {
         if self.group().join_number != join_number {
             return Ok(());
         }
-        let checked = result.and_then(|answer| {
-            Error::check(answer.error_code, None)?;
-            member::assigned(&answer.assignment).map_err(|error| Error::Malformed {
+        let checked = result.and_then(|response| {
+            Error::check(response.error_code, None)?;
+            member::assigned(&response.assignment).map_err(|error| Error::Malformed {
                 peer: "the leader of the group".into(),
                 what: format!("a malformed assignment: {error}"),
             })
@@ -373,7 +373,7 @@ impl Consumer {
             return Ok(());
         }
         group.heartbeat_in_flight = false;
-        let checked = result.and_then(|answer| Error::check(answer.error_code, None));
+        let checked = result.and_then(|response| Error::check(response.error_code, None));
         match checked {
             Ok(()) => {
                 group.last_contact = Instant::now();
@@ -418,7 +418,7 @@ impl Consumer {
         } else {
             request.member_id = group.member_id.clone();
         }
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, None)
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, None)
     }
 }

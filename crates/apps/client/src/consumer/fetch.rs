@@ -62,8 +62,8 @@ impl Consumer {
                 self.fetching.insert(leader);
                 let since = Instant::now();
                 self.in_flight.spawn(async move {
-                    let answer = pending.response().await;
-                    Event::Fetched(leader, partitions, since.elapsed(), answer)
+                    let response = pending.response().await;
+                    Event::Fetched(leader, partitions, since.elapsed(), response)
                 });
             }
             Err(error) => {
@@ -120,12 +120,12 @@ impl Consumer {
         asked: &BTreeMap<TopicPartition, i64>,
         result: Result<FetchResponse, Error>,
     ) -> Result<(), Error> {
-        let checked = result.and_then(|answer| {
-            Error::check(answer.error_code, None)?;
-            Ok(answer)
+        let checked = result.and_then(|response| {
+            Error::check(response.error_code, None)?;
+            Ok(response)
         });
-        let answer = match checked {
-            Ok(answer) => answer,
+        let response = match checked {
+            Ok(response) => response,
             Err(error) if error.is_retriable() => {
                 self.pause_fetching(asked.keys());
                 self.retry_metadata(&error);
@@ -133,10 +133,10 @@ impl Consumer {
             }
             Err(error) => return Err(error),
         };
-        let parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes = parts.map(|part| part.records.as_ref().map_or(0, Records::len));
         self.totals.fetch_bytes.record(bytes.sum::<usize>() as f64);
-        for topic in answer.responses {
+        for topic in response.responses {
             for part in topic.partitions {
                 let tp = asked.iter().find(|((name, partition), _)| {
                     let id = self.client.topic(name).map_or(Uuid::ZERO, |topic| topic.id);

@@ -150,22 +150,22 @@ impl Consumer {
             return Ok(());
         }
         group.heartbeat_in_flight = false;
-        let checked = result.and_then(|answer| {
-            Error::check(answer.error_code, answer.error_message.as_deref())?;
-            Ok(answer)
+        let checked = result.and_then(|response| {
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            Ok(response)
         });
-        let answer = match checked {
-            Ok(answer) => answer,
+        let response = match checked {
+            Ok(response) => response,
             Err(error) => return self.group_heartbeat_failed(&error),
         };
-        if let Some(id) = &answer.member_id {
+        if let Some(id) = &response.member_id {
             group.member_id = id.detached();
         }
-        group.generation = answer.member_epoch;
+        group.generation = response.member_epoch;
         group.heartbeat.reported = group.heartbeat.reporting.take();
-        let interval = Duration::from_millis(answer.heartbeat_interval_ms.max(1) as u64);
+        let interval = Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
         group.next_heartbeat = Instant::now() + interval;
-        if let Some(assignment) = answer.assignment {
+        if let Some(assignment) = response.assignment {
             group.heartbeat.target = Some(assignment.topic_partitions);
         }
         self.failures = 0;
@@ -274,7 +274,7 @@ impl Consumer {
             .client
             .connection(Target::Coordinator(coordinator))
             .await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
     }
 }

@@ -365,13 +365,13 @@ impl Consumer {
         };
         let create = self.config.auto_create_topics;
         match self.client.metadata_once(topics.as_deref(), create).await {
-            Ok(answer) => {
+            Ok(response) => {
                 self.metadata_since = Some(Instant::now());
-                let missing = answer.topics.iter().any(|topic| topic.error_code != 0);
+                let missing = response.topics.iter().any(|topic| topic.error_code != 0);
                 self.refresh_metadata = missing.then(|| self.retry_time());
                 self.failures = if missing { self.failures + 1 } else { 0 };
                 self.missed = if missing { self.missed + 1 } else { 0 };
-                for topic in &answer.topics {
+                for topic in &response.topics {
                     let name = topic.name.as_deref().unwrap_or_default();
                     match Error::check_topic(name, topic.error_code) {
                         Err(error) if !error.is_retriable() => return Err(error),

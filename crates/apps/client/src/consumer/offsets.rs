@@ -62,12 +62,12 @@ pub async fn list_offsets(
             topics: topics.collect(),
             timeout_ms: client.config().request_timeout.as_millis() as i32,
         };
-        let answer = client
+        let response = client
             .connection(Target::Node(leader))
             .await?
             .call(&request)
             .await?;
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for part in &topic.partitions {
                 Error::check(part.error_code, None)?;
                 let tp = (topic.name.detached(), part.partition_index);
@@ -111,8 +111,8 @@ pub async fn committed(
         request.topics = topics.map(|topics| topics.into_iter().map(topic).collect());
     }
     // Version 10 has topic ids instead of names. A group may have offsets of deleted topics, which have no id.
-    let answer = connection.send_capped(&request, 9)?.response().await?;
-    Error::check(answer.error_code, None)?;
+    let response = connection.send_capped(&request, 9)?.response().await?;
+    Error::check(response.error_code, None)?;
     let mut found = BTreeMap::new();
     let mut take = |topic: &Str, partition, code, offset: i64, epoch| {
         Error::check(code, None)?;
@@ -121,7 +121,7 @@ pub async fn committed(
         }
         Ok::<(), Error>(())
     };
-    for group in &answer.groups {
+    for group in &response.groups {
         Error::check(group.error_code, None)?;
         for t in &group.topics {
             for p in &t.partitions {
@@ -130,7 +130,7 @@ pub async fn committed(
             }
         }
     }
-    for t in &answer.topics {
+    for t in &response.topics {
         for p in &t.partitions {
             let (offset, epoch) = (p.committed_offset, p.committed_leader_epoch);
             take(&t.name, p.partition_index, p.error_code, offset, epoch)?;
@@ -322,8 +322,8 @@ impl Consumer {
             .client
             .connection(Target::Coordinator(coordinator))
             .await?;
-        let answer = connection.send_capped(&request, 9)?.response().await;
-        self.on_commit_response(&offsets, answer)
+        let response = connection.send_capped(&request, 9)?.response().await;
+        self.on_commit_response(&offsets, response)
     }
 
     pub(super) fn on_commit_response(
@@ -331,14 +331,14 @@ impl Consumer {
         offsets: &BTreeMap<TopicPartition, i64>,
         result: Result<OffsetCommitResponse, Error>,
     ) -> Result<(), Error> {
-        let answer = match result {
-            Ok(answer) => answer,
+        let response = match result {
+            Ok(response) => response,
             Err(error) => {
                 self.lose_coordinator(&error);
                 return Ok(());
             }
         };
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for part in &topic.partitions {
                 let tp = (topic.name.clone(), part.partition_index);
                 match Error::check(part.error_code, None) {

@@ -3,7 +3,7 @@
 //! later ones. With idempotence the broker preserves the order; without it, order is guaranteed only with one request
 //! in flight.
 
-mod answers;
+mod responses;
 mod batch;
 mod config;
 mod partitioner;
@@ -117,7 +117,7 @@ pub struct Producer {
     /// Requests in flight, by number.
     in_flight: BTreeMap<u64, InFlight>,
     next_request: u64,
-    responses: JoinSet<answers::Answered>,
+    responses: JoinSet<responses::CompletedRequest>,
     refresh_metadata: bool,
     metadata_since: Instant,
     failed: Vec<Failed>,
@@ -268,8 +268,8 @@ impl Producer {
             .client
             .retry_within("metadata", block_max, async |client: &mut Client| {
                 loop {
-                    let answer = client.metadata_once(Some(&names), true).await?;
-                    let found = answer.topics.first();
+                    let response = client.metadata_once(Some(&names), true).await?;
+                    let found = response.topics.first();
                     let code =
                         found.map_or(ErrorCode::UnknownTopicOrPartition.code(), |t| t.error_code);
                     let pending = [
@@ -391,12 +391,12 @@ impl Producer {
             return Ok(());
         }
         if let Ok(Some(joined)) = timeout_at(until, self.responses.join_next()).await {
-            let answered = joined.expect("a request's task does not panic");
-            self.on_answer(answered);
+            let completed = joined.expect("a request's task does not panic");
+            self.on_response(completed);
         }
         while let Some(joined) = self.responses.try_join_next() {
-            let answered = joined.expect("a request's task does not panic");
-            self.on_answer(answered);
+            let completed = joined.expect("a request's task does not panic");
+            self.on_response(completed);
         }
         Ok(())
     }
@@ -431,15 +431,15 @@ impl Producer {
         let call = "initProducerId";
         let given = match self.transactions {
             Some(_) => {
-                let code = |answer: &InitProducerIdResponse| answer.error_code;
+                let code = |response: &InitProducerIdResponse| response.error_code;
                 self.ask_coordinator(call, &request, i16::MAX, code).await?
             }
             None => {
                 let ask = async |client: &mut Client| {
                     let connection = client.connection(Target::Any).await?;
-                    let answer: InitProducerIdResponse = connection.call(&request).await?;
-                    Error::check(answer.error_code, None)?;
-                    Ok(answer)
+                    let response: InitProducerIdResponse = connection.call(&request).await?;
+                    Error::check(response.error_code, None)?;
+                    Ok(response)
                 };
                 self.client.retry(call, ask).await?
             }

@@ -8,7 +8,7 @@ use milena_protocol::{ProduceRequest, Records, Str};
 use milena_records::increment_sequence;
 use tokio::time::Instant;
 
-use super::answers::Answered;
+use super::responses::CompletedRequest;
 use super::batch::QueuedBatch;
 use super::transactions::Transactions;
 use super::{InFlight, Producer, TopicPartition};
@@ -89,8 +89,8 @@ impl Producer {
         let request = self.request(&mut partitions, id);
         let txn = self.transactions.as_ref();
         let version_max = txn.map_or(i16::MAX, Transactions::produce_version_max);
-        let answer = connection.and_then(|connection| match self.config.acks {
-            0 => connection.send_unanswered(&request).map(|()| None),
+        let response = connection.and_then(|connection| match self.config.acks {
+            0 => connection.send_one_way(&request).map(|()| None),
             _ => connection.send_capped(&request, version_max).map(Some),
         });
         let topics = request.topic_data.iter();
@@ -103,12 +103,12 @@ impl Producer {
                 since: Instant::now(),
             },
         );
-        match answer {
+        match response {
             Ok(Some(pending)) => {
                 let pending = pending.within(self.config.request_timeout);
                 self.responses.spawn(async move {
                     let result = pending.response().await;
-                    Answered {
+                    CompletedRequest {
                         request: id,
                         result,
                     }
@@ -116,12 +116,12 @@ impl Producer {
                 true
             }
             Ok(None) => {
-                self.unanswered(id);
+                self.complete_without_response(id);
                 true
             }
             Err(error) => {
                 let result = Err(error);
-                self.on_answer(Answered {
+                self.on_response(CompletedRequest {
                     request: id,
                     result,
                 });

@@ -168,8 +168,8 @@ impl Producer {
             ..Default::default()
         };
         let version_max = ADD_PARTITIONS_VERSION_MAX;
-        self.ask_coordinator("addPartitionsToTxn", &request, version_max, |answer| {
-            let topics = answer.results_by_topic_v3_and_below.iter();
+        self.ask_coordinator("addPartitionsToTxn", &request, version_max, |response| {
+            let topics = response.results_by_topic_v3_and_below.iter();
             let parts = topics.flat_map(|topic| &topic.results_by_partition);
             // If one partition is refused, the others have this code.
             let skipped = ErrorCode::OperationNotAttempted.code();
@@ -199,11 +199,11 @@ impl Producer {
             };
             let second = txn.has_version_2;
             let version_max = if second { i16::MAX } else { END_VERSION_MAX };
-            let answer = self
-                .ask_coordinator("endTxn", &request, version_max, |answer| answer.error_code)
+            let response = self
+                .ask_coordinator("endTxn", &request, version_max, |response| response.error_code)
                 .await?;
             if second {
-                self.take_identity(answer.producer_id, answer.producer_epoch);
+                self.take_identity(response.producer_id, response.producer_epoch);
             }
         }
         if let Some(txn) = &mut self.transactions {
@@ -237,11 +237,11 @@ impl Producer {
                     // After any error the coordinator is looked up again.
                     *coordinator = None;
                     let connection = client.connection(Target::Node(at)).await?;
-                    let answer = connection
+                    let response = connection
                         .send_capped(request, version_max)?
                         .response()
                         .await?;
-                    let checked = Error::check(code(&answer), None);
+                    let checked = Error::check(code(&response), None);
                     match checked {
                         Err(error) if error.code() == Some(ErrorCode::ConcurrentTransactions) => {
                             *coordinator = Some(at);
@@ -250,7 +250,7 @@ impl Producer {
                         Err(error) => return Err(error),
                         Ok(()) => {
                             *coordinator = Some(at);
-                            return Ok(answer);
+                            return Ok(response);
                         }
                     }
                 }

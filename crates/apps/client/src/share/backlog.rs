@@ -75,8 +75,8 @@ async fn partitions(client: &mut Client, group: &Str) -> Result<Vec<TopicPartiti
     };
     let node = client.coordinator_once(group).await?;
     let connection = client.connection(Target::Node(node.id)).await?;
-    let answer = connection.call(&request).await?;
-    let group = answer.groups.first();
+    let response = connection.call(&request).await?;
+    let group = response.groups.first();
     let group = group.ok_or_else(|| Error::refused(ErrorCode::GroupIdNotFound, None))?;
     Error::check(group.error_code, group.error_message.as_deref())?;
     let topics = group.topics.iter().flat_map(|topic| {
@@ -111,8 +111,8 @@ async fn of_topic(
             share_group: Some(group.clone()),
         };
         let connection = client.connection(Target::Node(leader)).await?;
-        let answer = connection.call(&request).await?;
-        for part in answer.topics.iter().flat_map(|topic| &topic.partitions) {
+        let response = connection.call(&request).await?;
+        for part in response.topics.iter().flat_map(|topic| &topic.partitions) {
             Error::check(part.error_code, part.error_message.as_deref())?;
             found.push((part.partition_index, told(part)));
         }

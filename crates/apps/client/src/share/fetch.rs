@@ -166,12 +166,12 @@ impl ShareConsumer {
         result: Result<ShareFetchResponse, Error>,
     ) -> Result<(), Error> {
         self.fetching.remove(&node);
-        let checked = result.and_then(|answer| {
-            Error::check(answer.error_code, answer.error_message.as_deref())?;
-            Ok(answer)
+        let checked = result.and_then(|response| {
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            Ok(response)
         });
-        let answer = match checked {
-            Ok(answer) => answer,
+        let response = match checked {
+            Ok(response) => response,
             Err(error) => {
                 self.settle(acks, &|_| Err(error.clone()));
                 self.lost(node, &error);
@@ -184,11 +184,11 @@ impl ShareConsumer {
         };
         self.sessions.entry(node).or_default().goes_on();
         self.failures = 0;
-        let parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize = parts.map(|part| part.records.len()).sum();
         self.figures.fetch_bytes.record(bytes as f64);
         let mut refused = BTreeMap::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             for data in topic.partitions {
                 let part = (topic.topic_id, data.partition_index);
                 let message = data.acknowledge_error_message.as_deref();
@@ -245,27 +245,27 @@ impl ShareConsumer {
             .sessions
             .get(&node)
             .map_or(OPENS, |session| session.epoch);
-        let answer = match epoch {
+        let response = match epoch {
             OPENS => Err(Error::NotKnown(
                 "The share session with the leader was closed".into(),
             )),
             _ => self.call_acknowledge(node, epoch, &acks).await,
         };
-        match &answer {
+        match &response {
             Ok(_) => self.sessions.entry(node).or_default().goes_on(),
             Err(error) => self.lost(node, error),
         }
-        self.settle_by(acks, answer);
+        self.settle_by(acks, response);
     }
 
     /// Closes the session, which releases its unacknowledged records.
     pub(super) async fn end_session(&mut self, node: i32) {
         let acks = self.acks.remove(&node).unwrap_or_default();
-        let answer = self.call_acknowledge(node, CLOSES, &acks).await;
+        let response = self.call_acknowledge(node, CLOSES, &acks).await;
         self.sessions.remove(&node);
         self.ready.retain(|delivery| delivery.node != node);
         self.acquired.forget(node);
-        self.settle_by(acks, answer);
+        self.settle_by(acks, response);
     }
 
     async fn call_acknowledge(
@@ -300,17 +300,17 @@ impl ShareConsumer {
             topics: topics.collect(),
         };
         let connection = self.client.connection(Target::Node(node)).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        Ok(answer)
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        Ok(response)
     }
 
-    fn settle_by(&mut self, acks: Acks, answer: Result<ShareAcknowledgeResponse, Error>) {
-        let answer = match answer {
-            Ok(answer) => answer,
+    fn settle_by(&mut self, acks: Acks, response: Result<ShareAcknowledgeResponse, Error>) {
+        let response = match response {
+            Ok(response) => response,
             Err(error) => return self.settle(acks, &|_| Err(error.clone())),
         };
-        let topics = answer.responses.iter();
+        let topics = response.responses.iter();
         let parts = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p)));
         let results: BTreeMap<Part, Result<(), Error>> = parts
             .map(|(id, p)| {

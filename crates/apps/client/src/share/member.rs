@@ -97,19 +97,19 @@ impl ShareConsumer {
         result: Result<ShareGroupHeartbeatResponse, Error>,
     ) -> Result<(), Error> {
         self.member.is_asked = false;
-        let checked = result.and_then(|answer| {
-            Error::check(answer.error_code, answer.error_message.as_deref())?;
-            Ok(answer)
+        let checked = result.and_then(|response| {
+            Error::check(response.error_code, response.error_message.as_deref())?;
+            Ok(response)
         });
-        let answer = match checked {
-            Ok(answer) => answer,
+        let response = match checked {
+            Ok(response) => response,
             Err(error) => return self.heartbeat_failed(&error),
         };
         self.failures = 0;
-        self.member.epoch = answer.member_epoch;
-        let interval = Duration::from_millis(answer.heartbeat_interval_ms.max(1) as u64);
+        self.member.epoch = response.member_epoch;
+        let interval = Duration::from_millis(response.heartbeat_interval_ms.max(1) as u64);
         self.member.next_heartbeat = Instant::now() + interval;
-        if let Some(assignment) = answer.assignment {
+        if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.iter();
             let parts = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, *p)));
             self.member.assigned = parts.collect();
@@ -148,7 +148,7 @@ impl ShareConsumer {
             .client
             .connection(Target::Coordinator(coordinator))
             .await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())
     }
 }

@@ -250,8 +250,8 @@ impl ShareConsumer {
         }
         let create = self.config.auto_create_topics;
         let asked = self.client.metadata_once(Some(&self.topics), create).await;
-        let answer = match asked {
-            Ok(answer) => answer,
+        let response = match asked {
+            Ok(response) => response,
             Err(error) if error.is_retriable() => {
                 self.client.report(&error);
                 self.refresh = self.soon();
@@ -260,7 +260,7 @@ impl ShareConsumer {
             Err(error) => return Err(error),
         };
         self.refresh = Instant::now() + self.client.config().metadata_age_max;
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             match Error::check_topic(name, topic.error_code) {
                 Err(error) if !error.is_retriable() => return Err(error),

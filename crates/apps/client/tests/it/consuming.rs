@@ -16,7 +16,7 @@ use milena_protocol::{ApiKey, FetchResponse, MetadataResponse, Records, Str};
 use milena_records::{BatchBuilder, Compression, NewRecord};
 use tokio::time::{Duration, Instant};
 
-use crate::wire::{answer, next_request, versions};
+use crate::wire::{respond, next_request, versions};
 
 const TOPIC: &str = "t";
 
@@ -46,9 +46,9 @@ impl Vanishing {
                 continue;
             }
             match api {
-                ApiKey::ApiVersions => answer(socket, &header, &versions(APIS)),
-                ApiKey::Metadata => answer(socket, &header, &metadata(port)),
-                ApiKey::Fetch => answer(socket, &header, &fetched()),
+                ApiKey::ApiVersions => respond(socket, &header, &versions(APIS)),
+                ApiKey::Metadata => respond(socket, &header, &metadata(port)),
+                ApiKey::Fetch => respond(socket, &header, &fetched()),
                 other => panic!("{other}"),
             }
         }

@@ -20,7 +20,7 @@ use milena_protocol::{
 };
 use milena_records::{CheckOptions, check};
 
-use crate::wire::{answer, next_request, versions};
+use crate::wire::{respond, next_request, versions};
 
 const TOPIC: &str = "t";
 /// The partition count of the only topic.
@@ -112,21 +112,21 @@ impl Broker {
             return false;
         };
         match api {
-            ApiKey::ApiVersions => self.answer(&header, &versions(APIS)),
+            ApiKey::ApiVersions => self.respond(&header, &versions(APIS)),
             ApiKey::Metadata => {
                 let metadata = self.metadata();
                 if self.forgets {
                     self.produce_gathered();
                 }
-                self.answer(&header, &metadata);
+                self.respond(&header, &metadata);
             }
             ApiKey::InitProducerId => {
-                let answer = InitProducerIdResponse {
+                let response = InitProducerIdResponse {
                     producer_id: 1 + self.identities.fetch_add(1, Ordering::Relaxed),
                     producer_epoch: 0,
                     ..Default::default()
                 };
-                self.answer(&header, &answer);
+                self.respond(&header, &response);
             }
             ApiKey::Produce => {
                 self.gathered.push((header, body));
@@ -140,8 +140,8 @@ impl Broker {
         true
     }
 
-    fn answer<M: Message>(&self, header: &RequestHeader, body: &M) {
-        answer(&self.socket, header, body);
+    fn respond<M: Message>(&self, header: &RequestHeader, body: &M) {
+        respond(&self.socket, header, body);
     }
 
     fn produce_gathered(&mut self) {
@@ -218,11 +218,11 @@ impl Broker {
             });
         }
         self.requests += 1;
-        let answer = ProduceResponse {
+        let response = ProduceResponse {
             responses,
             ..Default::default()
         };
-        self.answer(header, &answer);
+        self.respond(header, &response);
     }
 
     fn take(&mut self, partition: i32, bytes: Bytes, code: ErrorCode) {

@@ -18,7 +18,7 @@ pub fn next_request(mut socket: &TcpStream) -> Option<(ApiKey, RequestHeader, By
     Some(request.expect("a header").expect("known"))
 }
 
-pub fn answer<M: Message>(mut socket: &TcpStream, header: &RequestHeader, body: &M) {
+pub fn respond<M: Message>(mut socket: &TcpStream, header: &RequestHeader, body: &M) {
     let api = ApiKey::from_code(header.request_api_key).expect("known");
     let (version, id) = (header.request_api_version, header.correlation_id);
     let frame = Frame::response(api, version, id, body, Vec::new()).expect("it can be written");

@@ -108,10 +108,10 @@ async fn describe(client: &mut Client) -> Result<Vec<AccessControlEntryRecord>, 
         operation: any,
         permission_type: any,
     };
-    let answer = client.call("describeAcls", Target::Any, &request).await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
+    let response = client.call("describeAcls", Target::Any, &request).await?;
+    Error::check(response.error_code, response.error_message.as_deref())?;
     let mut acls = Vec::new();
-    for resource in &answer.resources {
+    for resource in &response.resources {
         acls.extend(resource.acls.iter().map(|acl| AccessControlEntryRecord {
             id: Uuid::ZERO,
             resource_type: resource.resource_type,
@@ -321,11 +321,11 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
     let request = CreateAclsRequest {
         creations: vec![creation.clone()],
     };
-    let answer = visit
+    let response = visit
         .client
         .call("createAcls", Target::Controller, &request)
         .await?;
-    for result in answer.results {
+    for result in response.results {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
     let client = &mut visit.client;
@@ -360,11 +360,11 @@ async fn remove(visit: &mut Visit) -> Result<Shown, Trouble> {
             permission_type: permission,
         }],
     };
-    let answer = visit
+    let response = visit
         .client
         .call("deleteAcls", Target::Controller, &request)
         .await?;
-    for result in answer.filter_results {
+    for result in response.filter_results {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
     let client = &mut visit.client;

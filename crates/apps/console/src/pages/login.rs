@@ -23,7 +23,7 @@ pub fn ask(request: &Request) -> Response {
     }
 }
 
-pub async fn answer(site: &Site, mut request: Request, browser: IpAddr) -> Response {
+pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Response {
     let query = request.query();
     let to = own_path(query.get("to").unwrap_or("/")).to_owned();
     let shown = match request.method() {

@@ -65,8 +65,8 @@ async fn create(visit: &mut Visit) -> Result<Shown, Trouble> {
     let made = ErrorCode::TopicAlreadyExists;
     let create = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        let mut topics = answer.topics.iter();
+        let response = connection.call(&request).await?;
+        let mut topics = response.topics.iter();
         topics.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
     visit.client.change("createTopics", made, create).await?;

@@ -66,11 +66,11 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 
 async fn describe(client: &mut Client) -> Result<Vec<EntryData>, Error> {
     let request = DescribeClientQuotasRequest::default();
-    let answer = client
+    let response = client
         .call("describeClientQuotas", Target::Any, &request)
         .await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
-    Ok(answer.entries.unwrap_or_default())
+    Error::check(response.error_code, response.error_message.as_deref())?;
+    Ok(response.entries.unwrap_or_default())
 }
 
 fn rows(all: &[EntryData]) -> Markup {

@@ -204,12 +204,12 @@ async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
         validate_only: false,
     };
     let grow = async |client: &mut Client| {
-        let answer = client
+        let response = client
             .connection(Target::Controller)
             .await?
             .call(&request)
             .await?;
-        let mut results = answer.results.iter();
+        let mut results = response.results.iter();
         results.try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))
     };
     visit

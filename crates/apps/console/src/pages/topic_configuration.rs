@@ -61,11 +61,11 @@ async fn describe(
         include_synonyms: true,
         include_documentation: true,
     };
-    let answer = client
+    let response = client
         .call("describeConfigs", Target::Any, &request)
         .await?;
     let mut configs = Vec::new();
-    for result in answer.results {
+    for result in response.results {
         Error::check(result.error_code, result.error_message.as_deref())?;
         configs.extend(result.configs);
     }
@@ -166,12 +166,12 @@ async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, Trouble> {
         validate_only: false,
     };
     let alter = async |client: &mut Client| {
-        let answer = client
+        let response = client
             .connection(Target::Controller)
             .await?
             .call(&request)
             .await?;
-        let mut responses = answer.responses.iter();
+        let mut responses = response.responses.iter();
         responses.try_for_each(|told| Error::check(told.error_code, told.error_message.as_deref()))
     };
     visit.client.retry("incrementalAlterConfigs", alter).await?;

@@ -60,8 +60,8 @@ async fn delete(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
         } else {
             request.topic_names = vec![name];
         }
-        let answer = connection.call(&request).await?;
-        let mut responses = answer.responses.iter();
+        let response = connection.call(&request).await?;
+        let mut responses = response.responses.iter();
         responses.try_for_each(|told| Error::check(told.error_code, told.error_message.as_deref()))
     };
     visit

@@ -12,13 +12,13 @@ pub struct Browser {
     cookies: RefCell<BTreeMap<String, String>>,
 }
 
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     head: String,
     pub text: String,
 }
 
-impl Answer {
+impl Response {
     /// Empty if the header is absent.
     pub fn header(&self, name: &str) -> String {
         let mut lines = self.head.lines().filter_map(|line| line.split_once(": "));
@@ -65,7 +65,7 @@ impl Browser {
         }
     }
 
-    pub fn ask(&self, method: &str, path: &str, host: &str, headers: &str, body: &str) -> Answer {
+    pub fn ask(&self, method: &str, path: &str, host: &str, headers: &str, body: &str) -> Response {
         let cookies: Vec<String> = self
             .cookies
             .borrow()
@@ -90,12 +90,12 @@ impl Browser {
         } else {
             text.to_owned()
         };
-        let answer = Answer {
+        let response = Response {
             status,
             head: head.to_owned(),
             text,
         };
-        if let Some((name, value)) = answer
+        if let Some((name, value)) = response
             .header("set-cookie")
             .split(';')
             .next()
@@ -105,19 +105,19 @@ impl Browser {
                 .borrow_mut()
                 .insert(name.to_owned(), value.to_owned());
         }
-        answer
+        response
     }
 
     /// Follows redirects.
-    pub fn get(&self, path: &str) -> Answer {
-        let answer = self.ask("GET", path, &self.address, "", "");
-        match answer.status {
-            303 => self.get(&answer.header("location")),
-            _ => answer,
+    pub fn get(&self, path: &str) -> Response {
+        let response = self.ask("GET", path, &self.address, "", "");
+        match response.status {
+            303 => self.get(&response.header("location")),
+            _ => response,
         }
     }
 
-    pub fn post(&self, path: &str, headers: &str, body: &str) -> Answer {
+    pub fn post(&self, path: &str, headers: &str, body: &str) -> Response {
         self.ask("POST", path, &self.address, headers, body)
     }
 
@@ -132,7 +132,7 @@ impl Browser {
     }
 
     /// Submits a form and follows the redirect.
-    pub fn fill(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub fn fill(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let fields = fields
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
@@ -140,15 +140,15 @@ impl Browser {
             "Origin: http://{}\r\nSec-Fetch-Site: same-origin\r\n",
             self.address
         );
-        let answer = self.post(path, &origin, &Pairs(fields.collect()).encode());
-        match answer.status {
-            303 => self.get(&answer.header("location")),
-            _ => answer,
+        let response = self.post(path, &origin, &Pairs(fields.collect()).encode());
+        match response.status {
+            303 => self.get(&response.header("location")),
+            _ => response,
         }
     }
 
     /// Like `fill`, with the session's form token.
-    pub fn send(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+    pub fn send(&self, path: &str, fields: &[(&str, &str)]) -> Response {
         let token = self.token();
         self.fill(path, &[fields, &[("form-token", &token)]].concat())
     }

@@ -28,7 +28,7 @@ pub fn set_config(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let decision = call.state.set_config(&scope, &call.json()?)?;
     Ok(Outcome::after(
         decision.records,
-        decision.answer.to_request(),
+        decision.result.to_request(),
     ))
 }
 
@@ -38,7 +38,7 @@ pub fn delete_config(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
         .delete_config(&authorized(call, Operation::Alter, name)?)?;
     Ok(Outcome::after(
         decision.records,
-        Json::object(decision.answer.members()),
+        Json::object(decision.result.members()),
     ))
 }
 
@@ -71,7 +71,7 @@ pub fn set_mode(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
 pub fn delete_mode(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let scope = authorized(call, Operation::Alter, name)?;
     let decision = call.state.delete_mode(&scope, call.flag("recursive"))?;
-    Ok(Outcome::after(decision.records, mode_json(decision.answer)))
+    Ok(Outcome::after(decision.records, mode_json(decision.result)))
 }
 
 /// Accepts `name`, `.name` and `:.name:`.

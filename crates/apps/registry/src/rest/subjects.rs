@@ -127,7 +127,7 @@ pub fn register(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     if proposal.id.is_some() && !decision.records.is_empty() {
         call.require(Operation::Alter, "")?;
     }
-    let body = call.describe_without(&decision.answer, &["subject"])?;
+    let body = call.describe_without(&decision.result, &["subject"])?;
     Ok(Outcome::after(decision.records, body))
 }
 
@@ -159,7 +159,7 @@ pub fn delete(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
         .delete_subject(&subject, call.flag("permanent"))?;
     Ok(Outcome::after(
         decision.records,
-        Json::array(decision.answer),
+        Json::array(decision.result),
     ))
 }
 
@@ -168,5 +168,5 @@ pub fn delete_version(call: &Call, [name, which]: [&str; 2]) -> Result<Outcome> 
     let decision =
         call.state
             .delete_version(&subject, Which::parse(which)?, call.flag("permanent"))?;
-    Ok(Outcome::after(decision.records, decision.answer))
+    Ok(Outcome::after(decision.records, decision.result))
 }

@@ -47,7 +47,7 @@ impl State {
         };
         Ok(Decision {
             records,
-            answer: version.number,
+            result: version.number,
         })
     }
 
@@ -72,7 +72,7 @@ impl State {
         };
         Ok(Decision {
             records,
-            answer: versions.iter().map(|it| it.number).collect(),
+            result: versions.iter().map(|it| it.number).collect(),
         })
     }
 
@@ -92,7 +92,7 @@ impl State {
         }
         Ok(Decision {
             records: self.tombstones(&Key::Context(context.into())),
-            answer: (),
+            result: (),
         })
     }
 

@@ -46,7 +46,7 @@ impl Record {
 pub struct Decision<T> {
     /// Empty if nothing changes. Every prefix of the list leaves a consistent state.
     pub records: Vec<Record>,
-    pub answer: T,
+    pub result: T,
 }
 
 /// Why a record had no effect. Replay continues after it, as in the other registries; the caller should log it.

@@ -317,7 +317,7 @@ impl State {
         if let Some(existing) = self.existing(subject, &proposal, &config)? {
             return Ok(Decision {
                 records: Vec::new(),
-                answer: existing.clone(),
+                result: existing.clone(),
             });
         }
         self.require_writable(subject)?;
@@ -527,7 +527,7 @@ impl State {
         }
         Ok(Decision {
             records,
-            answer: version,
+            result: version,
         })
     }
 }

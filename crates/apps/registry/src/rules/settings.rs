@@ -77,19 +77,19 @@ impl State {
         let record = self.within_size(Record::new(&Key::Config(scope.into()), members))?;
         Ok(Decision {
             records: vec![record],
-            answer: config,
+            result: config,
         })
     }
 
     /// Answers with the configuration that was removed.
     pub fn delete_config(&self, scope: &str) -> Result<Decision<Config>> {
-        let answer = self
+        let result = self
             .config(scope)
             .map_err(|_| Error::SubjectNotFound(scope.into()))?;
         self.require_writable(scope)?;
         Ok(Decision {
             records: self.tombstones(&Key::Config(scope.into())),
-            answer,
+            result,
         })
     }
 
@@ -116,7 +116,7 @@ impl State {
         let Some(mode) = mode else {
             return Ok(Decision {
                 records: self.tombstones(&key),
-                answer: (),
+                result: (),
             });
         };
         if mode == Mode::Forward && scope != GLOBAL_SCOPE {
@@ -139,14 +139,14 @@ impl State {
         ));
         Ok(Decision {
             records,
-            answer: (),
+            result: (),
         })
     }
 
     /// Answers with the mode that was removed. If `recursive`, also removes the modes of a context's subjects.
     pub fn delete_mode(&self, scope: &str, recursive: bool) -> Result<Decision<Option<Mode>>> {
-        let answer = self.mode(scope).ok();
-        if answer.is_none() && !recursive {
+        let result = self.mode(scope).ok();
+        if result.is_none() && !recursive {
             return Err(Error::SubjectNotFound(scope.into()));
         }
         let scopes = self
@@ -156,7 +156,7 @@ impl State {
         let records = scopes
             .flat_map(|it| self.tombstones(&Key::Mode(it.clone())))
             .collect();
-        Ok(Decision { records, answer })
+        Ok(Decision { records, result })
     }
 
     pub(super) fn require_writable(&self, scope: &str) -> Result<()> {

@@ -207,8 +207,8 @@ async fn of_cluster(client: &mut Client) -> Result<i32> {
         include_cluster_authorized_operations: true,
         ..Default::default()
     };
-    let answer = client.call("describeCluster", Target::Any, &request).await;
-    Ok(answer.map_err(denial)?.cluster_authorized_operations)
+    let response = client.call("describeCluster", Target::Any, &request).await;
+    Ok(response.map_err(denial)?.cluster_authorized_operations)
 }
 
 async fn of_topics(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i32)>> {
@@ -222,8 +222,8 @@ async fn of_topics(client: &mut Client, names: &[&str]) -> Result<Vec<(String, i
         include_topic_authorized_operations: true,
         ..Default::default()
     };
-    let answer = client.call("metadata", Target::Any, &request).await;
-    let topics = answer.map_err(denial)?.topics.into_iter();
+    let response = client.call("metadata", Target::Any, &request).await;
+    let topics = response.map_err(denial)?.topics.into_iter();
     let named =
         topics.filter_map(|it| Some((it.name?.to_string(), it.topic_authorized_operations)));
     Ok(named.collect())

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use milena_metrics::Text;
-use milena_web::{Answer, Request as HttpRequest, Response as HttpResponse};
+use milena_web::{ResponseFuture, Request as HttpRequest, Response as HttpResponse};
 
 use super::Service;
 use super::reading::within_limit;
@@ -18,7 +18,7 @@ const SMALL_BODY_BYTES: usize = 64 * 1024;
 const METRICS_PATH: &str = "/metrics";
 const METRICS_MEDIA_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(super) fn answer(service: Arc<Service>, mut request: HttpRequest) -> Answer {
+pub(super) fn handle_request(service: Arc<Service>, mut request: HttpRequest) -> ResponseFuture {
     Box::pin(async move {
         let start = Instant::now();
         let id = &service.identity.id;

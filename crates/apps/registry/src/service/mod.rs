@@ -104,7 +104,7 @@ impl Registry {
             counters: metrics::Counters::default(),
         });
         let serving = service.clone();
-        let site = move |request| http::answer(serving.clone(), request);
+        let site = move |request| http::handle_request(serving.clone(), request);
         Ok(Registry {
             _server: Server::start(socket, options, Arc::new(site)).map_err(failed)?,
             service,

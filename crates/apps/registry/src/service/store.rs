@@ -142,9 +142,9 @@ async fn ask<M, T>(
     queue: &mpsc::Sender<M>,
     message: impl FnOnce(Reply<T>) -> M,
 ) -> std::result::Result<T, KafkaError> {
-    let (reply, answer) = oneshot::channel();
+    let (reply, response) = oneshot::channel();
     queue.send(message(reply)).await.map_err(|_| stopped())?;
-    answer.await.map_err(|_| stopped())?
+    response.await.map_err(|_| stopped())?
 }
 
 async fn retry<T>(attempt: impl AsyncFn() -> std::result::Result<T, KafkaError>) -> Result<T> {

@@ -88,9 +88,9 @@ impl Topic {
             return Ok(self.id);
         }
         let names = [self.name.clone()];
-        let answer = self.client.metadata_once(Some(&names), false).await?;
-        self.cluster_id = answer.cluster_id.as_deref().unwrap_or_default().into();
-        let topic = only(answer.topics)?;
+        let response = self.client.metadata_once(Some(&names), false).await?;
+        self.cluster_id = response.cluster_id.as_deref().unwrap_or_default().into();
+        let topic = only(response.topics)?;
         if topic.error_code == ErrorCode::UnknownTopicOrPartition.code() {
             return self.confirm_absence().await.map(|()| None);
         }
@@ -119,8 +119,8 @@ impl Topic {
         let connections = connections.into_values().flatten();
         let sent: Vec<_> = connections.flat_map(|it| it.send(&request)).collect();
         for pending in sent {
-            let answer = pending.within(Duration::from_secs(1)).response().await;
-            if answer.is_ok_and(|it| it.topics.iter().any(|topic| topic.error_code == 0)) {
+            let response = pending.within(Duration::from_secs(1)).response().await;
+            if response.is_ok_and(|it| it.topics.iter().any(|topic| topic.error_code == 0)) {
                 return Err(Error::NotKnown(format!("{} is being created", self.name)));
             }
         }
@@ -168,9 +168,9 @@ impl Topic {
             }],
             ..Default::default()
         };
-        let answer = self.client.connection(leader).await?.call(&request).await?;
-        Error::check(answer.error_code, None)?;
-        let partition = only(only(answer.responses)?.partitions)?;
+        let response = self.client.connection(leader).await?.call(&request).await?;
+        Error::check(response.error_code, None)?;
+        let partition = only(only(response.responses)?.partitions)?;
         Error::check(partition.error_code, None)?;
         Ok(match partition.records {
             Some(Records::Bytes(bytes)) => bytes,
@@ -206,8 +206,8 @@ impl Topic {
                 }],
             }],
         };
-        let answer = self.client.connection(leader).await?.call(&request).await?;
-        let partition = only(only(answer.responses)?.partition_responses)?;
+        let response = self.client.connection(leader).await?.call(&request).await?;
+        let partition = only(only(response.responses)?.partition_responses)?;
         Error::check(partition.error_code, partition.error_message.as_deref())
     }
 
@@ -284,8 +284,8 @@ impl Topic {
     async fn has_other_registry(&mut self, group: &str) -> Result<bool, Error> {
         // Looking for a coordinator would create the offsets topic. Without that topic there are no groups.
         let offsets = [Str::from("__consumer_offsets")];
-        let answer = self.client.metadata_once(Some(&offsets), false).await?;
-        if only(answer.topics)?.error_code == ErrorCode::UnknownTopicOrPartition.code() {
+        let response = self.client.metadata_once(Some(&offsets), false).await?;
+        if only(response.topics)?.error_code == ErrorCode::UnknownTopicOrPartition.code() {
             return Ok(false);
         }
         let group = Str::copy(group);

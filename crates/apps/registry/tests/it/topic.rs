@@ -141,11 +141,11 @@ fn compaction_changes_nothing_and_no_id_is_reused() {
                 _ => {
                     let body =
                         format!(r#"{{"schemaType":"JSON","schema":"{{\"const\":{number}}}"}}"#);
-                    let answer =
+                    let response =
                         Json::parse(&registry.call(&format!("POST {subject}/versions {body}")))
                             .unwrap();
                     assert_eq!(
-                        *texts.entry(answer.get("id").cloned()).or_insert(number),
+                        *texts.entry(response.get("id").cloned()).or_insert(number),
                         number
                     );
                 }

@@ -121,10 +121,10 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
         let request = CreateAclsRequest {
             creations: entries.iter().map(creation).collect(),
         };
-        let answer = client
+        let response = client
             .call("createAcls", Target::Controller, &request)
             .await?;
-        for result in answer.results {
+        for result in response.results {
             Error::check(result.error_code, result.error_message.as_deref())?;
         }
     }
@@ -142,9 +142,9 @@ fn confirms(pattern: &Pattern, entries: &BTreeSet<Entry>) -> Result<bool, Stop> 
         )
     };
     out(format_args!("{prompt} (y/n)\n"));
-    let mut answer = String::new();
-    match std::io::stdin().read_line(&mut answer) {
-        Ok(1..) => Ok(answer.trim().eq_ignore_ascii_case("y")),
+    let mut input = String::new();
+    match std::io::stdin().read_line(&mut input) {
+        Ok(1..) => Ok(input.trim().eq_ignore_ascii_case("y")),
         _ => Err(Stop::Message(
             "no confirmation was given, so nothing was removed; use --force to skip the prompt"
                 .into(),
@@ -173,10 +173,10 @@ async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
             entries.iter().map(|entry| filter(Some(entry))).collect()
         };
         let request = DeleteAclsRequest { filters };
-        let answer = client
+        let response = client
             .call("deleteAcls", Target::Controller, &request)
             .await?;
-        for result in answer.filter_results {
+        for result in response.filter_results {
             Error::check(result.error_code, result.error_message.as_deref())?;
             for acl in result.matching_acls {
                 Error::check(acl.error_code, acl.error_message.as_deref())?;
@@ -239,10 +239,10 @@ async fn describe(client: &mut Client, pattern: Option<&Pattern>) -> Result<Acls
         operation: AclOperation::Any.code(),
         permission_type: Permission::Any.code(),
     };
-    let answer = client.call("describeAcls", Target::Any, &request).await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
+    let response = client.call("describeAcls", Target::Any, &request).await?;
+    Error::check(response.error_code, response.error_message.as_deref())?;
     let mut found = Acls::new();
-    for resource in answer.resources {
+    for resource in response.resources {
         if let Some(pattern) = pattern_of(&resource) {
             let entries = resource.acls.iter().filter_map(entry_of);
             found.insert(pattern, entries.collect());

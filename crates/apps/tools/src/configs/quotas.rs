@@ -49,11 +49,11 @@ pub async fn describe(
         components: entities.types.iter().enumerate().map(component).collect(),
         strict: true,
     };
-    let answer = client
+    let response = client
         .call("describeClientQuotas", Target::Any, &request)
         .await?;
-    Error::check(answer.error_code, answer.error_message.as_deref())?;
-    Ok(answer.entries.unwrap_or_default())
+    Error::check(response.error_code, response.error_message.as_deref())?;
+    Ok(response.entries.unwrap_or_default())
 }
 
 /// Sets and removes quotas of one entity.

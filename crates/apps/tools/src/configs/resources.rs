@@ -58,9 +58,9 @@ pub async fn describe(
         include_synonyms: true,
         ..DescribeConfigsRequest::default()
     };
-    let answer = client.call("describeConfigs", target, &request).await?;
+    let response = client.call("describeConfigs", target, &request).await?;
     let mut configs = Vec::new();
-    for result in answer.results {
+    for result in response.results {
         Error::check(result.error_code, result.error_message.as_deref())?;
         configs.extend(result.configs);
     }
@@ -95,10 +95,10 @@ pub async fn alter<'a>(
         }],
         validate_only: false,
     };
-    let answer = client
+    let response = client
         .call("incrementalAlterConfigs", target, &request)
         .await?;
-    answer
+    response
         .responses
         .iter()
         .try_for_each(|r| Error::check(r.error_code, r.error_message.as_deref()))
@@ -109,11 +109,11 @@ pub async fn list(client: &mut Client, kind: i8) -> Result<Vec<String>, Error> {
     let request = ListConfigResourcesRequest {
         resource_types: vec![kind],
     };
-    let answer = client
+    let response = client
         .call("listConfigResources", Target::Any, &request)
         .await?;
-    Error::check(answer.error_code, None)?;
-    let named = answer.config_resources.into_iter();
+    Error::check(response.error_code, None)?;
+    let named = response.config_resources.into_iter();
     // An old broker lists only client metrics, with the type 0.
     let mine = named.filter(|row| row.resource_type == kind || row.resource_type == 0);
     Ok(mine.map(|row| row.resource_name.to_string()).collect())
@@ -159,11 +159,11 @@ async fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
     for id in ids {
         let request = ListGroupsRequest::default();
-        let answer = client
+        let response = client
             .call("listGroups", Target::Node(id), &request)
             .await?;
-        Error::check(answer.error_code, None)?;
-        names.extend(answer.groups.iter().map(|group| group.group_id.to_string()));
+        Error::check(response.error_code, None)?;
+        names.extend(response.groups.iter().map(|group| group.group_id.to_string()));
     }
     Ok(names)
 }

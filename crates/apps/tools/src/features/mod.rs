@@ -192,17 +192,17 @@ fn level(feature: &str, level: i16) -> String {
 }
 
 /// A line for each feature that the node supports.
-pub fn table(answer: &ApiVersionsResponse) -> String {
-    let mut features: Vec<_> = answer.supported_features.iter().collect();
+pub fn table(response: &ApiVersionsResponse) -> String {
+    let mut features: Vec<_> = response.supported_features.iter().collect();
     features.sort_by_key(|feature| feature.name.as_str());
-    let epoch = match answer.finalized_features_epoch {
+    let epoch = match response.finalized_features_epoch {
         epoch if epoch >= 0 => epoch.to_string(),
         _ => "-".to_owned(),
     };
     let mut text = String::new();
     for feature in features {
         let name = feature.name.as_str();
-        let mut finalised = answer.finalized_features.iter();
+        let mut finalised = response.finalized_features.iter();
         let finalised = finalised.find(|other| other.name == feature.name);
         let finalised = finalised.map_or(0, |finalised| finalised.max_version_level);
         let [min, max, finalised] =

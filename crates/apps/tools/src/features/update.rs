@@ -153,9 +153,9 @@ pub async fn run(mut client: Client, update: &Update) -> Result<(), String> {
     let request = update.request(timeout_ms);
     let call = client.retry("updateFeatures", async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let of_one = answer.results.iter().map(|result| {
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        let of_one = response.results.iter().map(|result| {
             let failed = Error::check(result.error_code, result.error_message.as_deref()).err();
             (
                 result.feature.to_string(),

@@ -153,8 +153,8 @@ async fn add(mut client: Client, new: &NewController, dry_run: bool) -> Result<(
         };
         let call = async |client: &mut Client| {
             let connection = client.connection(Target::Controller).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, answer.error_message.as_deref())
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, response.error_message.as_deref())
         };
         let made = ErrorCode::DuplicateVoter;
         client.change("addRaftVoter", made, call).await?;

@@ -230,8 +230,8 @@ async fn starts(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32),
 
 async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> {
     let names = [topic.clone()];
-    let answer = client.metadata("listTopics", Some(&names));
-    answer.await.map_err(stop)?;
+    let response = client.metadata("listTopics", Some(&names));
+    response.await.map_err(stop)?;
     let known = client.topic(topic);
     Ok(known.map_or(Vec::new(), |t| t.partitions.keys().copied().collect()))
 }

@@ -178,8 +178,8 @@ async fn set_reset(client: &mut Client, group: &Str, reset: &str) -> Result<(), 
         validate_only: false,
     };
     let call = client.call("incrementalAlterConfigs", Target::Any, &request);
-    let answer = call.await.map_err(stop)?;
-    let mut results = answer.responses.iter();
+    let response = call.await.map_err(stop)?;
+    let mut results = response.responses.iter();
     let checked = results.try_for_each(|one| {
         milena_client::Error::check(one.error_code, one.error_message.as_deref())
     });

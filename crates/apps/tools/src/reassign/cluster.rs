@@ -21,8 +21,8 @@ pub async fn replicas(
         return Ok(all);
     }
     let names: Vec<Str> = topics.iter().map(|name| Str::copy(name)).collect();
-    let answer = client.metadata("describeTopics", Some(&names)).await?;
-    for topic in answer.topics {
+    let response = client.metadata("describeTopics", Some(&names)).await?;
+    for topic in response.topics {
         let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
         let unknown = ErrorCode::UnknownTopicOrPartition;
         if topic.error_code == unknown.code() {
@@ -63,9 +63,9 @@ pub async fn dirs(client: &mut Client, brokers: &BTreeSet<i32>) -> Result<Dirs, 
         let found = client
             .retry("describeReplicaLogDirs", async |client: &mut Client| {
                 let connection = client.connection(Target::Node(*broker)).await?;
-                let answer = connection.call(&request).await?;
-                Error::check(answer.error_code, None)?;
-                Ok(answer.results)
+                let response = connection.call(&request).await?;
+                Error::check(response.error_code, None)?;
+                Ok(response.results)
             })
             .await?;
         for dir in found.iter().filter(|dir| dir.error_code == 0) {

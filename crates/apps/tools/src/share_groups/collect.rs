@@ -67,8 +67,8 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
     };
     let ask = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        let group = answer.groups.first().ok_or_else(|| missing(id))?;
+        let response = connection.call(&request).await?;
+        let group = response.groups.first().ok_or_else(|| missing(id))?;
         Error::check(group.error_code, group.error_message.as_deref())?;
         let members = group.members.iter();
         Ok(Group {
@@ -111,8 +111,8 @@ pub async fn offsets(
     };
     let ask = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        let group = answer.groups.first().ok_or_else(|| missing(id))?;
+        let response = connection.call(&request).await?;
+        let group = response.groups.first().ok_or_else(|| missing(id))?;
         Error::check(group.error_code, group.error_message.as_deref())?;
         let mut places = BTreeMap::new();
         for topic in &group.topics {
@@ -165,9 +165,9 @@ pub async fn alter(
     };
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let mut parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        let mut parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         parts.try_for_each(|part| Error::check(part.error_code, part.error_message.as_deref()))
     };
     at_coordinator(client, id, "alterShareGroupOffsets", call).await
@@ -188,9 +188,9 @@ pub async fn delete_offsets(
     };
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, answer.error_message.as_deref())?;
-        let results = answer.responses.iter().map(|topic| {
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, response.error_message.as_deref())?;
+        let results = response.responses.iter().map(|topic| {
             let result = Error::check(topic.error_code, topic.error_message.as_deref());
             (topic.topic_name.to_string(), result)
         });

@@ -86,8 +86,8 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
     };
     let ask = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        let told = answer.groups.into_iter().next();
+        let response = connection.call(&request).await?;
+        let told = response.groups.into_iter().next();
         let told = told.ok_or_else(|| missing(id))?;
         Error::check(told.error_code, told.error_message.as_deref())?;
         let coordinator = collect::coordinator(node);

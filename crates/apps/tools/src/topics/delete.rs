@@ -22,9 +22,9 @@ pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Erro
         let by_id = connection.version(ApiKey::DeleteTopics) >= BY_ID;
         let mut request = request(&left, by_id);
         request.timeout_ms = client.config().request_timeout.as_millis() as i32;
-        let answer = connection.call(&request).await?;
+        let response = connection.call(&request).await?;
         let mut failed = Ok(());
-        for topic in &answer.responses {
+        for topic in &response.responses {
             match gone(topic) {
                 Ok(()) => told(&mut left, topic),
                 Err(error) => failed = failed.and(Err(error)),
@@ -66,7 +66,7 @@ fn gone(topic: &DeletableTopicResult) -> Result<(), Error> {
 fn told(left: &mut BTreeMap<Str, Uuid>, topic: &DeletableTopicResult) {
     left.retain(|name, id| {
         let same = match &topic.name {
-            Some(answered) => answered == name,
+            Some(response_name) => response_name == name,
             None => topic.topic_id == *id,
         };
         if same {

@@ -125,8 +125,8 @@ async fn paged(client: &mut Client, names: &[Str], limit: i32) -> Result<Vec<Top
         cursor: None,
     };
     loop {
-        let answer = connection.call(&request).await?;
-        for topic in &answer.topics {
+        let response = connection.call(&request).await?;
+        for topic in &response.topics {
             Error::check(topic.error_code, None)?;
             let name = topic.name.clone().unwrap_or_default().to_string();
             let known = topics.entry(name.clone()).or_insert_with(|| Topic {
@@ -146,7 +146,7 @@ async fn paged(client: &mut Client, names: &[Str], limit: i32) -> Result<Vec<Top
                     reassignment: None,
                 }));
         }
-        let Some(next) = answer.next_cursor else {
+        let Some(next) = response.next_cursor else {
             return Ok(sorted(topics));
         };
         request
@@ -205,10 +205,10 @@ async fn add_configs(client: &mut Client, topics: &mut [Topic]) -> Result<(), Er
         resources: resources.collect(),
         ..Default::default()
     };
-    let answer = client
+    let response = client
         .call("describeConfigs", Target::Any, &request)
         .await?;
-    for result in &answer.results {
+    for result in &response.results {
         Error::check(result.error_code, result.error_message.as_deref())?;
         let topic = topics
             .iter_mut()
@@ -242,12 +242,12 @@ async fn add_reassignments(client: &mut Client, topics: &mut [Topic]) -> Result<
         topics: Some(asked.collect()),
     };
     let call = client.call("listPartitionReassignments", Target::Controller, &request);
-    let answer = match call.await {
-        Ok(answer) => answer,
+    let response = match call.await {
+        Ok(response) => response,
         Err(Error::Unsupported { .. }) => return Ok(()),
         Err(error) => return Err(error),
     };
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let Some(known) = topics.iter_mut().find(|known| topic.name == known.name) else {
             continue;
         };

@@ -134,8 +134,8 @@ pub async fn make(client: &mut Client, new: CreatableTopic) -> Result<(), Error>
     };
     let create = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        let topic = answer.topics.first().ok_or_else(|| unanswered(&name))?;
+        let response = connection.call(&request).await?;
+        let topic = response.topics.first().ok_or_else(|| missing_topic_error(&name))?;
         Error::check(topic.error_code, topic.error_message.as_deref())
     };
     let made = ErrorCode::TopicAlreadyExists;
@@ -146,7 +146,7 @@ fn exists(error: &Error) -> bool {
     error.code() == Some(ErrorCode::TopicAlreadyExists)
 }
 
-fn unanswered(name: &str) -> Error {
+fn missing_topic_error(name: &str) -> Error {
     Error::Malformed {
         peer: "the broker".into(),
         what: format!("the response does not contain the topic {name}"),
@@ -267,8 +267,8 @@ async fn alter(client: &mut Client, options: &Options) -> Result<(), Failure> {
     };
     let add = async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let answer = connection.call(&request).await?;
-        answer
+        let response = connection.call(&request).await?;
+        response
             .results
             .iter()
             .try_for_each(|topic| Error::check(topic.error_code, topic.error_message.as_deref()))

@@ -43,9 +43,9 @@ pub(super) async fn list(
     for broker in brokers {
         let call = client.retry("listTransactions", async |client: &mut Client| {
             let connection = client.connection(Target::Node(broker)).await?;
-            let answer = connection.call(&request).await?;
-            Error::check(answer.error_code, None)?;
-            Ok(answer.transaction_states)
+            let response = connection.call(&request).await?;
+            Error::check(response.error_code, None)?;
+            Ok(response.transaction_states)
         });
         let listed = call.await?.into_iter().map(|state| Listed {
             id: state.transactional_id,
@@ -69,8 +69,8 @@ pub(super) async fn describe(
     let call = client.retry("describeTransactions", async |client: &mut Client| {
         let node = client.transaction_coordinator_once(id).await?;
         let connection = client.connection(Target::Node(node.id)).await?;
-        let mut answer = connection.call(&request).await?;
-        let state = answer.transaction_states.pop();
+        let mut response = connection.call(&request).await?;
+        let state = response.transaction_states.pop();
         let state = state.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
         let why = format!(
             "DescribeTransactions request for transactionalId `{id}` failed {}",
@@ -146,8 +146,8 @@ pub(super) async fn producers(
             None => leader(client, of).await?,
         };
         let connection = client.connection(Target::Node(node)).await?;
-        let answer = connection.call(&request).await?;
-        let partition = answer.topics.into_iter().flat_map(|t| t.partitions).next();
+        let response = connection.call(&request).await?;
+        let partition = response.topics.into_iter().flat_map(|t| t.partitions).next();
         let partition =
             partition.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
         Error::check(partition.error_code, partition.error_message.as_deref())?;
@@ -220,8 +220,8 @@ impl Abort {
         let call = client.retry("abortTransaction", async |client: &mut Client| {
             let node = leader(client, &self.of).await?;
             let connection = client.connection(Target::Node(node)).await?;
-            let answer = connection.call(&request).await?;
-            let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+            let response = connection.call(&request).await?;
+            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
             let result = topics.flat_map(|topic| &topic.partitions).next();
             let code = result.map_or(ErrorCode::UnknownServerError.code(), |r| r.error_code);
             Error::check(code, Some(&self.why(code)))
@@ -260,8 +260,8 @@ pub(super) async fn terminate(client: &mut Client, id: &Str) -> Result<(), Error
     let call = client.retry("fenceProducers", async |client: &mut Client| {
         let node = client.transaction_coordinator_once(id).await?;
         let connection = client.connection(Target::Node(node.id)).await?;
-        let answer = connection.call(&request).await?;
-        Error::check(answer.error_code, None)
+        let response = connection.call(&request).await?;
+        Error::check(response.error_code, None)
     });
     call.await
 }

@@ -87,10 +87,10 @@ impl Search {
             Some(_) => "Failed to describe 1 topics",
             None => "Failed to list topics",
         };
-        let answer = client.metadata("listTopics", names.as_deref()).await;
-        let answer = answer.map_err(failed(what))?;
+        let response = client.metadata("listTopics", names.as_deref()).await;
+        let response = response.map_err(failed(what))?;
         let mut found = Vec::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             Error::check_topic(name, topic.error_code).map_err(failed(what))?;
             let searched = |replicas: &[i32]| self.broker.is_none_or(|id| replicas.contains(&id));

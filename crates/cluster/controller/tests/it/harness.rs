@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Epoch, Instant, Now, Offset, Timestamp, TopicIdPartition};
 use milena_config::{NodeConfig, Properties};
 use milena_controller::{
-    Controller, ControllerAnswer, ControllerRequest, Decision, LogEnd, Options, RequestContext,
+    Controller, ControllerResponse, ControllerRequest, Decision, LogEnd, Options, RequestContext,
 };
 use milena_metadata::{FEATURES, Image, Loader, MetadataVersion, Provenance, VersionedRecord};
 use milena_protocol::{FeatureLevelRecord, MetadataRecord};
@@ -257,7 +257,7 @@ impl Harness {
 }
 
 /// The response of a decision, converted to the expected type.
-pub fn answer<T: TryFrom<ControllerAnswer>>(decision: Decision) -> T {
-    let answer = decision.answer.expect("a request is answered");
-    T::try_from(answer).unwrap_or_else(|_| panic!("an answer of another kind"))
+pub fn response_of<T: TryFrom<ControllerResponse>>(decision: Decision) -> T {
+    let response = decision.response.expect("a request is answered");
+    T::try_from(response).unwrap_or_else(|_| panic!("an answer of another kind"))
 }

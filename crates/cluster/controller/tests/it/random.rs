@@ -9,7 +9,7 @@ use milena_controller::ControllerRequest;
 use milena_metadata::{LeaderRecoveryState, MetadataVersion};
 use milena_protocol::*;
 
-use super::harness::{CLUSTER_ID, Harness, answer};
+use super::harness::{CLUSTER_ID, Harness, response_of};
 
 const BROKERS: u64 = 4;
 
@@ -76,7 +76,7 @@ impl World {
             ..BrokerRegistrationRequest::default()
         };
         let decision = self.harness.ask(request, 4);
-        let response: BrokerRegistrationResponse = answer(decision);
+        let response: BrokerRegistrationResponse = response_of(decision);
         if response.error_code == 0 {
             let process = self.processes.get_mut(&id).unwrap();
             process.epoch = response.broker_epoch;
@@ -95,7 +95,7 @@ impl World {
             want_shut_down: shut_down,
             ..BrokerHeartbeatRequest::default()
         };
-        let response: BrokerHeartbeatResponse = answer(self.harness.ask(request, 2));
+        let response: BrokerHeartbeatResponse = response_of(self.harness.ask(request, 2));
         if response.should_shut_down {
             self.processes.get_mut(&id).unwrap().alive = false;
         }
@@ -339,7 +339,7 @@ impl World {
                     want_shut_down: leaving,
                     ..BrokerHeartbeatRequest::default()
                 };
-                let response: BrokerHeartbeatResponse = answer(self.harness.ask(request, 2));
+                let response: BrokerHeartbeatResponse = response_of(self.harness.ask(request, 2));
                 // The broker is in controlled shutdown or permanently fenced, so it must be restarted.
                 if response.error_code != 0 || response.should_shut_down {
                     self.processes.get_mut(&id).unwrap().alive = false;

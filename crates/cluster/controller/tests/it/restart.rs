@@ -7,7 +7,7 @@ use milena_protocol::{
     broker_registration_request::{Feature, Listener},
 };
 
-use super::harness::{CLUSTER_ID, Harness, answer};
+use super::harness::{CLUSTER_ID, Harness, response_of};
 
 fn register(harness: &mut Harness, incarnation: u64) -> BrokerRegistrationResponse {
     register_at(harness, incarnation, 9092, 1)
@@ -42,7 +42,7 @@ fn register_at(
         previous_broker_epoch: -1,
         ..BrokerRegistrationRequest::default()
     };
-    answer(harness.ask(request, 4))
+    response_of(harness.ask(request, 4))
 }
 
 /// A controller and a broker that sends heartbeats.
@@ -62,8 +62,8 @@ fn alive() -> (Harness, BrokerRegistrationResponse) {
 }
 
 /// Whether a registration is refused because another process seems to be alive.
-fn is_duplicate(answer: &BrokerRegistrationResponse) -> bool {
-    answer.error_code == ErrorCode::DuplicateBrokerRegistration.code()
+fn is_duplicate(response: &BrokerRegistrationResponse) -> bool {
+    response.error_code == ErrorCode::DuplicateBrokerRegistration.code()
 }
 
 #[test]

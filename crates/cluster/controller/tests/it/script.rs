@@ -13,7 +13,7 @@ use milena_controller::{Decision, LogEnd};
 use milena_metadata::{ConfigResource, MIGRATION_UNFINISHED, MetadataVersion};
 use milena_protocol::*;
 
-use super::harness::{CLUSTER_ID, Harness, answer};
+use super::harness::{CLUSTER_ID, Harness, response_of};
 
 pub struct Script {
     harness: Harness,
@@ -299,7 +299,7 @@ impl Script {
             previous_broker_epoch: words.number("previous").unwrap_or(-1),
         };
         let mut decision = self.harness.ask(request, 4);
-        let response: BrokerRegistrationResponse = answer(decision.clone());
+        let response: BrokerRegistrationResponse = response_of(decision.clone());
         for (record, _) in &mut decision.records {
             if let MetadataRecord::RegisterBroker(record) = record {
                 record.features.clear();
@@ -328,7 +328,7 @@ impl Script {
             cordoned_log_dirs: cordoned.map(|c| c.iter().map(|name| self.id(name)).collect()),
         };
         let decision = self.harness.ask(request, 2);
-        let response: BrokerHeartbeatResponse = answer(decision.clone());
+        let response: BrokerHeartbeatResponse = response_of(decision.clone());
         let fact = match response.error_code {
             0 => format!(
                 "caught_up={} fenced={} shut_down={}",
@@ -342,7 +342,7 @@ impl Script {
     fn unregister(&mut self, words: &Words) -> String {
         let broker_id = words.plain[0].parse().unwrap();
         let decision = self.harness.ask(UnregisterBrokerRequest { broker_id }, 0);
-        let response: UnregisterBrokerResponse = answer(decision.clone());
+        let response: UnregisterBrokerResponse = response_of(decision.clone());
         let fact = error(response.error_code, response.error_message.as_ref());
         self.decision_text(&[fact], &decision)
     }
@@ -354,7 +354,7 @@ impl Script {
             ..ControllerRegistrationRequest::default()
         };
         let decision = self.harness.ask(request, 0);
-        let response: ControllerRegistrationResponse = answer(decision.clone());
+        let response: ControllerRegistrationResponse = response_of(decision.clone());
         let fact = error(response.error_code, response.error_message.as_ref());
         self.decision_text(&[fact], &decision)
     }
@@ -364,7 +364,7 @@ impl Script {
         let decision = self
             .harness
             .ask(UnregisterControllerRequest { controller_id }, 0);
-        let response: UnregisterControllerResponse = answer(decision.clone());
+        let response: UnregisterControllerResponse = response_of(decision.clone());
         let fact = error(response.error_code, response.error_message.as_ref());
         self.decision_text(&[fact], &decision)
     }
@@ -401,7 +401,7 @@ impl Script {
             ..CreateTopicsRequest::default()
         };
         let decision = self.harness.ask(request, 7);
-        let response: CreateTopicsResponse = answer(decision.clone());
+        let response: CreateTopicsResponse = response_of(decision.clone());
         let facts: Vec<String> = response
             .topics
             .iter()
@@ -438,7 +438,7 @@ impl Script {
             ..DeleteTopicsRequest::default()
         };
         let decision = self.harness.ask(request, 6);
-        let response: DeleteTopicsResponse = answer(decision.clone());
+        let response: DeleteTopicsResponse = response_of(decision.clone());
         let fact = |r: &delete_topics_response::DeletableTopicResult| {
             let name = r.name.as_deref().unwrap_or("null");
             format!(
@@ -477,7 +477,7 @@ impl Script {
             ..CreatePartitionsRequest::default()
         };
         let decision = self.harness.ask(request, 3);
-        let response: CreatePartitionsResponse = answer(decision.clone());
+        let response: CreatePartitionsResponse = response_of(decision.clone());
         let results = response.results.iter();
         let facts: Vec<String> = results
             .map(|r| {
@@ -554,7 +554,7 @@ impl Script {
             validate_only: words.has("validate"),
         };
         let decision = self.harness.ask(request, 1);
-        let response: IncrementalAlterConfigsResponse = answer(decision.clone());
+        let response: IncrementalAlterConfigsResponse = response_of(decision.clone());
         let results = response.responses.iter();
         let facts: Vec<String> = results
             .map(|r| {
@@ -582,7 +582,7 @@ impl Script {
             validate_only: false,
         };
         let decision = self.harness.ask(request, 2);
-        let response: AlterConfigsResponse = answer(decision.clone());
+        let response: AlterConfigsResponse = response_of(decision.clone());
         let result = &response.responses[0];
         self.decision_text(
             &[error(result.error_code, result.error_message.as_ref())],
@@ -628,7 +628,7 @@ impl Script {
             }],
         };
         let decision = self.harness.ask(request, 3);
-        let response: AlterPartitionResponse = answer(decision.clone());
+        let response: AlterPartitionResponse = response_of(decision.clone());
         let fact = match response.topics.first().map(|t| &t.partitions[0]) {
             None => error(response.error_code, None),
             Some(p) if p.error_code != 0 => error(p.error_code, None),
@@ -663,7 +663,7 @@ impl Script {
         let decision = self
             .harness
             .ask(request, if words.has("v1") { 1 } else { 2 });
-        let response: UpdateFeaturesResponse = answer(decision.clone());
+        let response: UpdateFeaturesResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, response.error_message.as_ref())];
         for result in &response.results {
             let told = error(result.error_code, result.error_message.as_ref());
@@ -698,7 +698,7 @@ impl Script {
             broker_epoch: self.epoch(words, broker_id),
         };
         let decision = self.harness.ask(request, 0);
-        let response: AllocateProducerIdsResponse = answer(decision.clone());
+        let response: AllocateProducerIdsResponse = response_of(decision.clone());
         let fact = match response.error_code {
             0 => format!(
                 "{} from {}",

@@ -57,7 +57,7 @@ impl Raft {
             Ok(checked) => checked,
             Err((code, why)) => {
                 let response = RaftResponse::AddRaftVoter(added(code, why));
-                return out.push(Effect::Answer { token, response });
+                return out.push(Effect::Respond { token, response });
             }
         };
         if !self.peers.is_ready(peer.id, now.mono) {
@@ -66,7 +66,7 @@ impl Raft {
                 voter.key.text()
             );
             let response = RaftResponse::AddRaftVoter(added(ErrorCode::RequestTimedOut, Some(why)));
-            return out.push(Effect::Answer { token, response });
+            return out.push(Effect::Respond { token, response });
         }
         self.send(peer, |_| api_versions_request(), now, out);
         let until = now.mono + self.config.request_timeout;
@@ -213,7 +213,7 @@ impl Raft {
             Ok(voters) => {
                 change.written = Some(self.write_voters(&voters, now, out)?);
                 if !change.ack_when_committed {
-                    change.answer(ErrorCode::None, None, out);
+                    change.respond(ErrorCode::None, None, out);
                 }
                 if let Role::Leader(leader) = &mut self.role {
                     leader.change = Some(change);
@@ -221,7 +221,7 @@ impl Raft {
                 Ok(true)
             }
             Err((code, why)) => {
-                change.answer(code, why, out);
+                change.respond(code, why, out);
                 Ok(response.error_code == 0)
             }
         }
@@ -267,7 +267,7 @@ impl Raft {
     }
 
     /// The prospective voter did not respond.
-    pub(super) fn on_new_voter_unanswered(&mut self, from: BrokerId, out: &mut Vec<Effect>) {
+    pub(super) fn on_new_voter_unreachable(&mut self, from: BrokerId, out: &mut Vec<Effect>) {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
@@ -277,7 +277,7 @@ impl Raft {
         });
         if let Some(mut change) = change {
             let why = format!("Aborted add voter operation since voter {from} can't be reached");
-            change.answer(ErrorCode::RequestTimedOut, Some(why), out);
+            change.respond(ErrorCode::RequestTimedOut, Some(why), out);
         }
     }
 
@@ -292,7 +292,7 @@ impl Raft {
             Ok(voters) => voters,
             Err((code, why)) => {
                 let response = RaftResponse::RemoveRaftVoter(removed(code, why));
-                out.push(Effect::Answer { token, response });
+                out.push(Effect::Respond { token, response });
                 return Ok(());
             }
         };
@@ -400,7 +400,7 @@ impl Raft {
                 .is_some_and(|at| committed.is_some_and(|hw| at < hw))
         });
         if let Some(mut change) = done {
-            change.answer(ErrorCode::None, None, out);
+            change.respond(ErrorCode::None, None, out);
         }
     }
 
@@ -412,7 +412,7 @@ impl Raft {
         let late = leader.change.take_if(|change| change.until <= now.mono);
         if let Some(mut change) = late {
             reached("a voter change times out");
-            change.answer(ErrorCode::RequestTimedOut, None, out);
+            change.respond(ErrorCode::RequestTimedOut, None, out);
         }
     }
 

@@ -12,7 +12,7 @@ use super::superseded::spans_recovery;
 use crate::batch::{ControlRecord, control_batch};
 use crate::leader::Leader;
 use crate::log::{Fault, OffsetAndEpoch};
-use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, Unanswered};
+use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, CallError};
 use crate::role::{Election, Role, Unattached};
 use crate::voters::ReplicaKey;
 
@@ -183,14 +183,14 @@ impl Raft {
     }
 
     /// Voters that have neither granted nor rejected the vote.
-    pub(super) fn unanswered_voters(&self, role: &Election) -> Vec<BrokerId> {
+    pub(super) fn pending_voters(&self, role: &Election) -> Vec<BrokerId> {
         let ids = self.control.voters().ids();
-        ids.filter(|&id| role.is_unanswered(id)).collect()
+        ids.filter(|&id| role.is_pending(id)).collect()
     }
 
     fn send_votes(&mut self, pre_vote: bool, now: Now, out: &mut Vec<Effect>) {
         let open = match &self.role {
-            Role::Prospective(role) | Role::Candidate(role) => self.unanswered_voters(role),
+            Role::Prospective(role) | Role::Candidate(role) => self.pending_voters(role),
             _ => return,
         };
         for peer in open
@@ -294,16 +294,16 @@ impl Raft {
             || (asked.pre_vote && last.epoch > epoch)
             || (!asked.pre_vote && last.epoch >= epoch);
         if impossible || asked.replica_id < 0 {
-            return Ok(self.vote_answer(ErrorCode::InvalidRequest, false));
+            return Ok(self.vote_response(ErrorCode::InvalidRequest, false));
         }
         if epoch < self.epoch {
-            return Ok(self.vote_answer(ErrorCode::FencedLeaderEpoch, false));
+            return Ok(self.vote_response(ErrorCode::FencedLeaderEpoch, false));
         }
         if epoch > self.epoch {
             self.become_unattached(epoch, now, out)?;
         }
         if !self.is_meant(request.voter_id, asked.voter_directory_id) {
-            return Ok(self.vote_answer(ErrorCode::InvalidVoterKey, false));
+            return Ok(self.vote_response(ErrorCode::InvalidVoterKey, false));
         }
         let candidate = ReplicaKey::new(BrokerId(asked.replica_id), asked.replica_directory_id);
         let wins = asked.pre_vote && self.wins_by_request_of(candidate.id, last, now, out)?;
@@ -312,7 +312,7 @@ impl Raft {
         if granted && !asked.pre_vote {
             self.vote_for(candidate, now, out)?;
         }
-        Ok(self.vote_answer(ErrorCode::None, granted))
+        Ok(self.vote_response(ErrorCode::None, granted))
     }
 
     fn vote_partition<'a>(
@@ -418,7 +418,7 @@ impl Raft {
         }
     }
 
-    fn vote_answer(&self, error: ErrorCode, granted: bool) -> VoteResponse {
+    fn vote_response(&self, error: ErrorCode, granted: bool) -> VoteResponse {
         let (leader_id, leader_epoch) = self.leader_fields();
         VoteResponse {
             error_code: ErrorCode::None.code(),
@@ -455,8 +455,8 @@ impl Raft {
     }
 
     /// A voter without KIP-996 does not support pre-votes, so its pre-vote is treated as granted.
-    pub(super) fn on_vote_unanswered(&mut self, from: BrokerId, why: Unanswered) {
-        if let (Role::Prospective(role), Unanswered::UnsupportedVersion) = (&mut self.role, why) {
+    pub(super) fn on_vote_failed(&mut self, from: BrokerId, why: CallError) {
+        if let (Role::Prospective(role), CallError::UnsupportedVersion) = (&mut self.role, why) {
             role.granted.insert(from);
         }
     }

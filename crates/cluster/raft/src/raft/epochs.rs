@@ -64,7 +64,7 @@ impl Raft {
         };
         let (epoch, leader) = (Epoch(asked.leader_epoch), BrokerId(asked.leader_id));
         if let Some(error) = self.refuse_from_voter(leader, epoch) {
-            return Ok(self.begin_answer(error));
+            return Ok(self.begin_response(error));
         }
         let endpoint = request
             .leader_endpoints
@@ -76,7 +76,7 @@ impl Raft {
             port: endpoint.port,
         });
         if !self.learn(epoch, Some(leader), endpoint, now, out)? {
-            return Ok(self.begin_answer(ErrorCode::InvalidRequest));
+            return Ok(self.begin_response(ErrorCode::InvalidRequest));
         }
         let meant = self.is_meant(request.voter_id, asked.voter_directory_id);
         let error = if meant {
@@ -84,10 +84,10 @@ impl Raft {
         } else {
             ErrorCode::InvalidVoterKey
         };
-        Ok(self.begin_answer(error))
+        Ok(self.begin_response(error))
     }
 
-    fn begin_answer(&self, error: ErrorCode) -> BeginQuorumEpochResponse {
+    fn begin_response(&self, error: ErrorCode) -> BeginQuorumEpochResponse {
         let (leader_id, leader_epoch) = self.leader_fields();
         BeginQuorumEpochResponse {
             error_code: ErrorCode::None.code(),
@@ -168,7 +168,7 @@ impl Raft {
         };
         let (epoch, leader) = (Epoch(asked.leader_epoch), BrokerId(asked.leader_id));
         if let Some(error) = self.refuse_from_voter(leader, epoch) {
-            return Ok(self.end_answer(error));
+            return Ok(self.end_response(error));
         }
         let endpoint = request
             .leader_endpoints
@@ -180,7 +180,7 @@ impl Raft {
             port: endpoint.port,
         });
         if !self.learn(epoch, Some(leader), endpoint, now, out)? {
-            return Ok(self.end_answer(ErrorCode::InvalidRequest));
+            return Ok(self.end_response(ErrorCode::InvalidRequest));
         }
         let pause = self.succession_pause(asked);
         if let Role::Follower(role) = &mut self.role
@@ -191,7 +191,7 @@ impl Raft {
             role.has_fetched = false;
             role.has_leader_resigned = true;
         }
-        Ok(self.end_answer(ErrorCode::None))
+        Ok(self.end_response(ErrorCode::None))
     }
 
     /// How long this replica waits before it becomes candidate. The first successor in the list waits the shortest
@@ -224,7 +224,7 @@ impl Raft {
         }
     }
 
-    fn end_answer(&self, error: ErrorCode) -> EndQuorumEpochResponse {
+    fn end_response(&self, error: ErrorCode) -> EndQuorumEpochResponse {
         let (leader_id, leader_epoch) = self.leader_fields();
         EndQuorumEpochResponse {
             error_code: ErrorCode::None.code(),

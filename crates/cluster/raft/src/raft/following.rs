@@ -13,7 +13,7 @@ use milena_records::check_replicated;
 
 use super::Raft;
 use crate::log::{Fault, OffsetAndEpoch, SnapshotId};
-use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, Unanswered};
+use crate::message::{Effect, METADATA_TOPIC, Peer, RaftRequest, CallError};
 use crate::role::{Download, Follower, Role};
 use crate::voters::ReplicaKey;
 
@@ -154,11 +154,11 @@ impl Raft {
             }
             self.take_high_watermark(Offset(partition.high_watermark), out);
         }
-        self.leader_answered(now);
+        self.on_leader_response(now);
         Ok(true)
     }
 
-    pub(super) fn leader_answered(&mut self, now: Now) {
+    pub(super) fn on_leader_response(&mut self, now: Now) {
         let fetch_at = now.mono + self.scaled(self.config.fetch_timeout);
         if let Role::Follower(role) = &mut self.role {
             role.fetch_at = fetch_at;
@@ -169,7 +169,7 @@ impl Raft {
 
     /// Handles a failed request to the leader. A refused connection means that its process has exited, so this replica
     /// does not wait for its fetch timeout. The other voters grant a pre-vote only once they have also lost the leader.
-    pub(super) fn on_leader_unanswered(&mut self, from: BrokerId, why: Unanswered, now: Now) {
+    pub(super) fn on_leader_call_failed(&mut self, from: BrokerId, why: CallError, now: Now) {
         let Role::Follower(role) = &mut self.role else {
             return;
         };
@@ -178,7 +178,7 @@ impl Raft {
         }
         // The leader may restart with a different log.
         role.last_batch_matches = false;
-        if role.has_fetched && why == Unanswered::Refused {
+        if role.has_fetched && why == CallError::Refused {
             role.given_up_until = Some(role.fetch_at);
             role.fetch_at = role.fetch_at.min(now.mono);
         }
@@ -199,7 +199,7 @@ impl Raft {
         };
         if batches.is_empty() && self.fetch_offset() < self.log.end_offset() {
             // The leader has not sent the batch to compare yet. Fetch again after a backoff.
-            self.leader_answered(now);
+            self.on_leader_response(now);
             return Ok(false);
         }
         if !self.compare_last_batch(&mut batches, now, out)? {
@@ -222,7 +222,7 @@ impl Raft {
         if is_full {
             reached("the disk of a metadata follower is full");
             // The disk is full, which is not the leader's fault. The same fetch is sent again.
-            self.leader_answered(now);
+            self.on_leader_response(now);
         }
         Ok(!is_full)
     }
@@ -284,7 +284,7 @@ impl Raft {
             reached("a metadata snapshot was deleted while it was fetched");
             // The next Fetch response will name another snapshot.
             role.download = None;
-            self.leader_answered(now);
+            self.on_leader_response(now);
             return Ok(true);
         }
         let id = OffsetAndEpoch::new(part.snapshot_id.end_offset, part.snapshot_id.epoch);
@@ -301,13 +301,13 @@ impl Raft {
             Err(fault) if fault.is_full() => {
                 reached("there is no room for a metadata snapshot");
                 role.download = None;
-                self.leader_answered(now);
+                self.on_leader_response(now);
                 return Ok(false);
             }
             written => written?,
         }
         role.download = Some(Download { id, position: end });
-        self.leader_answered(now);
+        self.on_leader_response(now);
         if end == part.size as u64 {
             self.finish_download(id, now, out)?;
         }

@@ -119,7 +119,7 @@ impl Raft {
     }
 
     /// Handles the response to AddRaftVoter or RemoveRaftVoter. Returns `false` for an error.
-    pub(super) fn on_change_answered(&mut self, error: i16, expected: ErrorCode, now: Now) -> bool {
+    pub(super) fn on_change_response(&mut self, error: i16, expected: ErrorCode, now: Now) -> bool {
         let good = [ErrorCode::None, ErrorCode::RequestTimedOut, expected];
         let good = good.iter().any(|code| code.code() == error);
         if good {
@@ -152,7 +152,7 @@ impl Raft {
             .any(|code| code.code() == response.error_code);
         if settled && let Role::Follower(role) = &mut self.role {
             role.has_updated = true;
-            self.leader_answered(now);
+            self.on_leader_response(now);
         }
         Ok(settled)
     }

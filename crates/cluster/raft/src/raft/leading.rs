@@ -49,7 +49,7 @@ impl Raft {
         let partition = match self.fetch_partition(version, &request) {
             Ok(partition) => partition.clone(),
             Err(error) => {
-                answer(token, fetch_refused(error), out);
+                respond(token, fetch_refused(error), out);
                 return Ok(());
             }
         };
@@ -58,7 +58,7 @@ impl Raft {
             || partition.last_fetched_epoch < 0
             || partition.last_fetched_epoch > partition.current_leader_epoch;
         if impossible {
-            answer(
+            respond(
                 token,
                 self.fetch_error(version, ErrorCode::InvalidRequest),
                 out,
@@ -81,7 +81,7 @@ impl Raft {
         };
         let (response, complete) = self.try_fetch(&fetch, now, out)?;
         if complete || request.max_wait_ms == 0 {
-            answer(token, response, out);
+            respond(token, response, out);
         } else {
             self.parked.push(fetch);
         }
@@ -140,7 +140,7 @@ impl Raft {
         let complete = !records.is_empty()
             || position != Position::Valid
             || high_watermark.is_some_and(|hw| asked.high_watermark < hw.0);
-        let response = self.fetch_answer(fetch.version, ErrorCode::None, records, position);
+        let response = self.fetch_response(fetch.version, ErrorCode::None, records, position);
         Ok((response, complete))
     }
 
@@ -188,7 +188,7 @@ impl Raft {
         self.log.set_high_watermark(high_watermark);
         out.push(Effect::Committed { high_watermark });
         self.settle_change(out);
-        self.answer_parked(now, out)
+        self.complete_parked(now, out)
     }
 
     /// Notifies the owner that it can append, once the first record of this epoch is committed.
@@ -207,12 +207,12 @@ impl Raft {
     }
 
     /// Completes the parked fetches that have new data.
-    pub(super) fn answer_parked(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
+    pub(super) fn complete_parked(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
         let waiting = std::mem::take(&mut self.parked);
         for fetch in waiting {
             let (response, complete) = self.try_fetch(&fetch, now, out)?;
             if complete {
-                answer(fetch.token, response, out);
+                respond(fetch.token, response, out);
             } else {
                 self.parked.push(fetch);
             }
@@ -226,7 +226,7 @@ impl Raft {
         self.parked = waiting;
         for fetch in Vec::<ParkedFetch>::into_iter(expired) {
             let (response, _) = self.try_fetch(&fetch, now, out)?;
-            answer(fetch.token, response, out);
+            respond(fetch.token, response, out);
         }
         Ok(())
     }
@@ -234,7 +234,7 @@ impl Raft {
     pub(super) fn refuse_parked(&mut self, error: ErrorCode, out: &mut Vec<Effect>) {
         for fetch in std::mem::take(&mut self.parked) {
             let response = self.fetch_error(fetch.version, error);
-            answer(fetch.token, response, out);
+            respond(fetch.token, response, out);
         }
     }
 
@@ -252,12 +252,12 @@ impl Raft {
     }
 
     fn fetch_error(&self, version: i16, error: ErrorCode) -> FetchResponse {
-        let mut response = self.fetch_answer(version, error, Bytes::new(), Position::Valid);
+        let mut response = self.fetch_response(version, error, Bytes::new(), Position::Valid);
         response.responses[0].partitions[0].high_watermark = -1;
         response
     }
 
-    fn fetch_answer(
+    fn fetch_response(
         &self,
         version: i16,
         error: ErrorCode,
@@ -409,8 +409,8 @@ impl Raft {
     }
 }
 
-fn answer(token: u64, response: FetchResponse, out: &mut Vec<Effect>) {
-    out.push(Effect::Answer {
+fn respond(token: u64, response: FetchResponse, out: &mut Vec<Effect>) {
+    out.push(Effect::Respond {
         token,
         response: RaftResponse::Fetch(response),
     });

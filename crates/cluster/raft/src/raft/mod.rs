@@ -1,6 +1,6 @@
 //! One replica of the quorum: its state, the entry point for events, and role transitions.
 
-mod answers;
+mod responses;
 mod backoff;
 mod changing;
 mod describe;
@@ -275,7 +275,7 @@ impl Raft {
         if risen {
             self.on_high_watermark(now, out)?;
         } else if withheld {
-            self.answer_parked(now, out)?;
+            self.complete_parked(now, out)?;
         }
         self.poll(now, out)
     }
@@ -438,7 +438,7 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role
             && let Some(mut change) = leader.change.take()
         {
-            change.answer(ErrorCode::NotLeaderOrFollower, None, out);
+            change.respond(ErrorCode::NotLeaderOrFollower, None, out);
         }
         self.fail_updates(|_| true, ErrorCode::NotLeaderOrFollower, out);
         let state = role.quorum_state(self.epoch, self.config.node);
@@ -481,7 +481,7 @@ impl Raft {
             leader.take_voters(self.control.voters());
         }
         self.ask_for_flush(out);
-        self.answer_parked(now, out)
+        self.complete_parked(now, out)
     }
 
     fn ask_for_flush(&mut self, out: &mut Vec<Effect>) {
@@ -550,7 +550,7 @@ impl Raft {
         if version == 0 {
             response.leave_out_endpoints();
         }
-        out.push(Effect::Answer { token, response });
+        out.push(Effect::Respond { token, response });
         Ok(())
     }
 }

@@ -34,7 +34,7 @@ impl Raft {
                 Some(until) => until,
                 None => role
                     .election_at
-                    .min(self.next_retry(self.unanswered_voters(role))),
+                    .min(self.next_retry(self.pending_voters(role))),
             },
             Role::Follower(role) if self.may_become_candidate() => {
                 let fetch = self.peers.busy_until(role.leader.id);

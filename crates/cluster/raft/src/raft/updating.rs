@@ -216,7 +216,7 @@ impl Raft {
             current_leader: leader,
             ..UpdateRaftVoterResponse::default()
         });
-        out.push(Effect::Answer { token, response });
+        out.push(Effect::Respond { token, response });
     }
 }
 

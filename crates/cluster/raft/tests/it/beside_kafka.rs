@@ -9,7 +9,7 @@ use milena_protocol::vote_response::{self, VoteResponse};
 use milena_protocol::{FetchRequest, FetchResponse, Records, fetch_response};
 use milena_raft::{
     Effect, Endpoint, Event, METADATA_TOPIC, OffsetAndEpoch, QuorumState, Raft, RaftConfig,
-    RaftRequest, RaftResponse, ReplicaKey, ReplicatedLog, Unanswered, Voter, VoterSet,
+    RaftRequest, RaftResponse, ReplicaKey, ReplicatedLog, CallError, Voter, VoterSet,
 };
 
 use crate::memory_log::MemoryLog;
@@ -211,7 +211,7 @@ impl Quorum {
                     self.mail.push_back((at, event));
                     self.mail.make_contiguous().sort_by_key(|(at, _)| *at);
                 }
-                Effect::Answer {
+                Effect::Respond {
                     response: RaftResponse::Vote(response),
                     ..
                 } if response.topics[0].partitions[0].vote_granted
@@ -235,19 +235,19 @@ impl Quorum {
     }
 
     /// A peer's response to this replica, and its arrival time.
-    fn ask(&mut self, to: i32, request: RaftRequest) -> (u64, Result<RaftResponse, Unanswered>) {
+    fn ask(&mut self, to: i32, request: RaftRequest) -> (u64, Result<RaftResponse, CallError>) {
         let soon = self.now + 1;
         match request {
             // The leader responds to one fetch and crashes while the next one is parked.
             RaftRequest::Fetch(request) if to == self.dead && self.now == 0 => {
                 (soon, Ok(RaftResponse::Fetch(self.fetched(&request))))
             }
-            _ if to == self.dead => (soon.max(self.dies_at), Err(Unanswered::Refused)),
+            _ if to == self.dead => (soon.max(self.dies_at), Err(CallError::Refused)),
             RaftRequest::Vote(request) => {
                 let granted = self.kafka.on_vote(&request, self.now);
                 (soon, Ok(RaftResponse::Vote(self.voted(granted))))
             }
-            _ => (soon, Err(Unanswered::Unreachable)),
+            _ => (soon, Err(CallError::Unreachable)),
         }
     }
 

@@ -10,7 +10,7 @@ use milena_protocol::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVote
 use milena_protocol::{add_raft_voter_request, describe_quorum_request};
 use milena_raft::{
     BOOTSTRAP_SNAPSHOT, Effect, Event, METADATA_TOPIC, QuorumState, Raft, RaftConfig, RaftRequest,
-    RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, Unanswered, Voter, VoterSet,
+    RaftResponse, ReplicaKey, SnapshotBuilder, SnapshotId, CallError, Voter, VoterSet,
 };
 use milena_testkit::Command;
 
@@ -35,7 +35,7 @@ enum Mail {
     },
     Response {
         correlation: u64,
-        result: Result<RaftResponse, Unanswered>,
+        result: Result<RaftResponse, CallError>,
     },
 }
 
@@ -293,7 +293,7 @@ impl World {
             .collect();
         for token in lost {
             let (asker, correlation, _) = self.asked.remove(&token).expect("it is there");
-            let result = Err(Unanswered::Unreachable);
+            let result = Err(CallError::Unreachable);
             self.post(
                 id,
                 asker,
@@ -359,7 +359,7 @@ impl World {
                         },
                     );
                 }
-                Effect::Answer { token, response } => self.answer(id, token, response),
+                Effect::Respond { token, response } => self.respond(id, token, response),
                 Effect::Leader(leader) => {
                     let who = leader
                         .leader
@@ -440,7 +440,7 @@ impl World {
         let at = Instant::from_millis(self.now) + LATENCY;
         if self.cut.contains(&(from, to)) {
             if let Mail::Request { correlation, .. } = mail {
-                let result = Err(Unanswered::Unreachable);
+                let result = Err(CallError::Unreachable);
                 self.mail.insert(
                     (at, self.next),
                     (
@@ -457,7 +457,7 @@ impl World {
         self.mail.insert((at, self.next), (to, mail));
     }
 
-    fn answer(&mut self, id: i32, token: u64, response: RaftResponse) {
+    fn respond(&mut self, id: i32, token: u64, response: RaftResponse) {
         if let RaftResponse::DescribeQuorum(response) = &response {
             let partition = &response.topics[0].partitions[0];
             let text = format!("{partition:?} nodes={:?}", response.nodes);
@@ -465,7 +465,7 @@ impl World {
             return;
         }
         let Some((asker, correlation, _)) = self.asked.remove(&token) else {
-            return self.answer_client(id, response);
+            return self.respond_to_client(id, response);
         };
         let result = Ok(response);
         self.post(
@@ -478,7 +478,7 @@ impl World {
         );
     }
 
-    fn answer_client(&mut self, id: i32, response: RaftResponse) {
+    fn respond_to_client(&mut self, id: i32, response: RaftResponse) {
         let (what, code, why) = match response {
             RaftResponse::AddRaftVoter(r) => ("add-voter", r.error_code, r.error_message),
             RaftResponse::RemoveRaftVoter(r) => ("remove-voter", r.error_code, r.error_message),
@@ -613,9 +613,9 @@ impl World {
                 if self.nodes.get(&to).is_none_or(|node| node.raft.is_none()) {
                     let refuses = self.refuses || self.refused.contains(&from);
                     let result = Err(if refuses {
-                        Unanswered::Refused
+                        CallError::Refused
                     } else {
-                        Unanswered::Unreachable
+                        CallError::Unreachable
                     });
                     self.post(
                         to,

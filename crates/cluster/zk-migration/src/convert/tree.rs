@@ -7,7 +7,7 @@ use milena_zookeeper::nodes::{
     ADDRESSES, BROKER_CONFIGS, BROKER_TOPICS, CLIENTS, CLUSTER_ID, CONSUMERS, DELETIONS,
     LITERAL_ACLS, PREFIXED_ACLS, PRODUCER_IDS, REASSIGNMENTS, TOKENS, TOPIC_CONFIGS, USERS,
 };
-use milena_zookeeper::{Answer, Code, Request, Tree};
+use milena_zookeeper::{Response, Code, Request, Tree};
 use serde_json::Value;
 
 /// A znode.
@@ -144,10 +144,10 @@ impl Reading<'_> {
             path: path.clone(),
             watch: false,
         };
-        let answers = self.tree.ask_all(paths.iter().map(ask).collect());
-        for (path, answer) in paths.into_iter().zip(answers) {
-            match answer {
-                Ok(Answer::Data(data, stat)) => {
+        let responses = self.tree.ask_all(paths.iter().map(ask).collect());
+        for (path, response) in paths.into_iter().zip(responses) {
+            match response {
+                Ok(Response::Data(data, stat)) => {
                     let node = OldNode {
                         data: data.unwrap_or_default(),
                         version: stat.version,
@@ -168,11 +168,11 @@ impl Reading<'_> {
             path: path.clone(),
             watch: false,
         };
-        let answers = self.tree.ask_all(folders.iter().map(ask).collect());
+        let responses = self.tree.ask_all(folders.iter().map(ask).collect());
         let mut below = Vec::new();
-        for (folder, answer) in folders.iter().zip(answers) {
-            match answer {
-                Ok(Answer::Children(names, _)) => {
+        for (folder, response) in folders.iter().zip(responses) {
+            match response {
+                Ok(Response::Children(names, _)) => {
                     below.extend(names.iter().map(|name| format!("{folder}/{name}")));
                 }
                 Ok(_) | Err(Code::NoNode) => {}

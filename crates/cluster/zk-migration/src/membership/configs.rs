@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_config::{Scope, broker_key};
 use milena_metadata::{ConfigResource, Image, MIGRATION_UNFINISHED};
 use milena_protocol::Str;
-use milena_zookeeper::{Answer, Code, Request, Tree, nodes};
+use milena_zookeeper::{Response, Code, Request, Tree, nodes};
 
 use super::mirror::{put, put_all, remove};
 use crate::convert::key_of_today;
@@ -73,7 +73,7 @@ pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &ShownConfigs)]) -> Resul
     let mut wanted = Vec::new();
     for ((topic, told), known) in told.iter().zip(known) {
         let known = match known {
-            Ok(Answer::Data(data, _)) => data.unwrap_or_default(),
+            Ok(Response::Data(data, _)) => data.unwrap_or_default(),
             Ok(_) | Err(Code::NoNode) => Vec::new(),
             Err(code) => return Err(code),
         };

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use milena_zookeeper::nodes::{self, Cluster, Running, State};
-use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
+use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
 
 use super::used_ids;
 
@@ -262,7 +262,7 @@ fn generate_id(
             data: None,
             version: ANY_VERSION,
         };
-        let Answer::Stat(stat) = tree.ask(next)? else {
+        let Response::Stat(stat) = tree.ask(next)? else {
             return Err(MembershipError::Unheard(Code::NoNode));
         };
         let node = newcomer.reserved_id_max.saturating_add(stat.version);
@@ -310,7 +310,7 @@ pub(super) fn set(path: &str, data: Vec<u8>, version: i32) -> Request {
 }
 
 /// Whether a conditional write succeeded. Returns `false` if another client changed the znodes first.
-pub(super) fn decided(asked: Result<Answer, Code>) -> Result<bool, MembershipError> {
+pub(super) fn decided(asked: Result<Response, Code>) -> Result<bool, MembershipError> {
     match asked {
         Ok(_) => Ok(true),
         Err(Code::NodeExists | Code::BadVersion | Code::NoNode) => Ok(false),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_metadata::{Image, Topic};
 use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
-use milena_zookeeper::{ANY_VERSION, Answer, Code, Mode, Request, Tree};
+use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
 
 use super::configs::{ShownConfigs, of_topic, tell_brokers, tell_topics};
 
@@ -183,7 +183,7 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
     for ((path, data), known) in nodes.iter().zip(known) {
         let (path, data) = (path.clone(), data.clone());
         match known {
-            Ok(Answer::Data(known, _))
+            Ok(Response::Data(known, _))
                 if known.as_deref().unwrap_or_default() == data.as_deref().unwrap_or_default() => {}
             Ok(_) => requests.push(Request::Set {
                 path,

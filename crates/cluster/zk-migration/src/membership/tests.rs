@@ -11,7 +11,7 @@ use milena_config::Properties;
 use milena_disk::{Disk, SimDisk};
 use milena_zookeeper::nodes;
 use milena_zookeeper::simulated::{Shared, Visitor, ZooKeeper};
-use milena_zookeeper::{Answer, Code, Mode, Request, Tree};
+use milena_zookeeper::{Response, Code, Mode, Request, Tree};
 
 use super::{Member, MembershipError, NodeStorage, used_ids};
 use crate::properties::ZooKeeperStart;
@@ -94,7 +94,7 @@ struct Dying {
 }
 
 impl Tree for Dying {
-    fn ask(&mut self, request: Request) -> Result<Answer, Code> {
+    fn ask(&mut self, request: Request) -> Result<Response, Code> {
         if self.visitor.asked() < self.nth {
             return self.visitor.ask(request);
         }

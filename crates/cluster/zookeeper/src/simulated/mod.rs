@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::code::Code;
-use crate::message::{ANY_VERSION, Answer, Mode, Request, Stat};
+use crate::message::{ANY_VERSION, Response, Mode, Request, Stat};
 use crate::tree::Tree;
 
 pub use wire::Connection;
@@ -106,7 +106,7 @@ impl ZooKeeper {
             .unwrap_or_default()
     }
 
-    pub fn ask(&mut self, session: i64, request: &Request) -> Result<Answer, Code> {
+    pub fn ask(&mut self, session: i64, request: &Request) -> Result<Response, Code> {
         if !self.is_alive(session) {
             return Err(Code::SessionExpired);
         }
@@ -114,34 +114,34 @@ impl ZooKeeper {
     }
 
     /// Executes a request. An error includes the index of the failed operation of a multi.
-    fn carry_out(&mut self, session: i64, request: &Request) -> Result<Answer, (usize, Code)> {
+    fn carry_out(&mut self, session: i64, request: &Request) -> Result<Response, (usize, Code)> {
         let Request::Multi(requests) = request else {
             return self.one(session, request).map_err(|code| (0, code));
         };
         let before = self.nodes.clone();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for (at, request) in requests.iter().enumerate() {
             match self.one(session, request) {
-                Ok(answer) => answers.push(answer),
+                Ok(response) => responses.push(response),
                 Err(code) => {
                     self.nodes = before;
                     return Err((at, code));
                 }
             }
         }
-        Ok(Answer::Multi(answers))
+        Ok(Response::Multi(responses))
     }
 
-    fn one(&mut self, session: i64, request: &Request) -> Result<Answer, Code> {
+    fn one(&mut self, session: i64, request: &Request) -> Result<Response, Code> {
         match request {
             Request::Create { path, data, mode } => {
                 let owner = if *mode == Mode::Ephemeral { session } else { 0 };
                 self.create(key(path), data.clone(), owner)?;
-                Ok(Answer::Created(path.clone()))
+                Ok(Response::Created(path.clone()))
             }
             Request::Delete { path, version } => {
                 self.delete(key(path), *version)?;
-                Ok(Answer::Done)
+                Ok(Response::Done)
             }
             Request::Set {
                 path,
@@ -156,26 +156,26 @@ impl ZooKeeper {
                 node.stat.modified_zxid = zxid;
                 let stat = node.stat;
                 self.tell(key(path));
-                Ok(Answer::Stat(stat))
+                Ok(Response::Stat(stat))
             }
             Request::Check { path, version } => {
                 self.versioned(key(path), *version)?;
-                Ok(Answer::Done)
+                Ok(Response::Done)
             }
             Request::Exists { path, watch } => {
                 self.watch(session, path, *watch);
-                self.stat(key(path)).map(Answer::Stat)
+                self.stat(key(path)).map(Response::Stat)
             }
             Request::Get { path, watch } => {
                 let stat = self.stat(key(path))?;
                 self.watch(session, path, *watch);
-                Ok(Answer::Data(self.nodes[key(path)].data.clone(), stat))
+                Ok(Response::Data(self.nodes[key(path)].data.clone(), stat))
             }
             Request::Children { path, watch } => {
                 let stat = self.stat(key(path))?;
                 self.watch(session, path, *watch);
                 let own = self.children(key(path)).map(str::to_owned);
-                Ok(Answer::Children(own.collect(), stat))
+                Ok(Response::Children(own.collect(), stat))
             }
             Request::Multi(_) => Err(Code::Other(-6)),
         }
@@ -291,7 +291,7 @@ impl Visitor {
 }
 
 impl Tree for Visitor {
-    fn ask(&mut self, request: Request) -> Result<Answer, Code> {
+    fn ask(&mut self, request: Request) -> Result<Response, Code> {
         (self.before)(self.asked, &self.zookeeper)?;
         self.asked += 1;
         self.zookeeper.borrow_mut().ask(self.session, &request)

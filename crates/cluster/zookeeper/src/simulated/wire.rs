@@ -3,7 +3,7 @@
 use super::ZooKeeper;
 use crate::code::Code;
 use crate::jute::{Malformed, Reader, Writer, next_frame};
-use crate::message::{Answer, CLOSE, PING, Request};
+use crate::message::{Response, CLOSE, PING, Request};
 
 const FRAME_BYTES_MAX: usize = 1 << 20;
 const PASSWORD: &[u8] = &[7; 16];
@@ -35,7 +35,7 @@ impl Connection {
             let mut from = Reader(&frame);
             match self.session {
                 None => output.extend(self.greet(zookeeper, &mut from)?),
-                Some(session) => output.extend(answer(zookeeper, session, &mut from)?),
+                Some(session) => output.extend(respond(zookeeper, session, &mut from)?),
             }
         }
         Ok(output)
@@ -81,43 +81,43 @@ impl Connection {
     }
 }
 
-fn answer(
+fn respond(
     zookeeper: &mut ZooKeeper,
     session: i64,
     from: &mut Reader<'_>,
 ) -> Result<Vec<u8>, Malformed> {
     let (xid, operation) = (from.int()?, from.int()?);
-    let mut answer = Writer::new();
-    answer.int(xid).long(zookeeper.zxid);
+    let mut response = Writer::new();
+    response.int(xid).long(zookeeper.zxid);
     match operation {
         PING => {
-            answer.int(0);
-            return Ok(answer.frame());
+            response.int(0);
+            return Ok(response.frame());
         }
         CLOSE => {
             zookeeper.end_session(session);
-            answer.int(0);
-            return Ok(answer.frame());
+            response.int(0);
+            return Ok(response.frame());
         }
         _ => {}
     }
     let request = Request::read(operation, from)?;
     if !zookeeper.is_alive(session) {
-        answer.int(Code::SessionExpired.number());
-        return Ok(answer.frame());
+        response.int(Code::SessionExpired.number());
+        return Ok(response.frame());
     }
     match (zookeeper.carry_out(session, &request), &request) {
         (Ok(result), _) => {
-            answer.int(0);
-            Answer::write(&result, &mut answer);
+            response.int(0);
+            Response::write(&result, &mut response);
         }
         (Err((culprit, code)), Request::Multi(requests)) => {
-            answer.int(0);
-            Answer::write_failed(requests.len(), culprit, code, &mut answer);
+            response.int(0);
+            Response::write_failed(requests.len(), culprit, code, &mut response);
         }
         (Err((_, code)), _) => {
-            answer.int(code.number());
+            response.int(code.number());
         }
     }
-    Ok(answer.frame())
+    Ok(response.frame())
 }

@@ -17,7 +17,7 @@ fn greeting() -> Vec<u8> {
 }
 
 /// Encodes a response to the request with this xid.
-fn answer(xid: i32, code: i32, body: &[u8]) -> Vec<u8> {
+fn response(xid: i32, code: i32, body: &[u8]) -> Vec<u8> {
     frame(&[&xid.to_be_bytes(), &[0; 8], &code.to_be_bytes(), body])
 }
 
@@ -51,7 +51,7 @@ fn no_request_is_sent_before_authentication() {
             b"who?"
         ]))]
     );
-    session.received(&answer(1, 0, &[0, 0, 0, 2, b'o', b'k']), now);
+    session.received(&response(1, 0, &[0, 0, 0, 2, b'o', b'k']), now);
     assert_eq!(
         all(&mut session),
         [Action::Prove("zoo".into(), Some(b"ok".to_vec()))]
@@ -79,7 +79,7 @@ fn failed_authentication_closes_the_connection() {
     session.received(&greeting(), now);
     session.prove(Some(b""), now);
     all(&mut session);
-    session.received(&answer(1, -115, &[]), now);
+    session.received(&response(1, -115, &[]), now);
     assert_eq!(
         all(&mut session),
         [Action::Close("authentication failed".into())]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_zookeeper::simulated::{Connection, ZooKeeper};
-use milena_zookeeper::{ANY_VERSION, Action, Address, Answer, Code, Mode, Request, Session};
+use milena_zookeeper::{ANY_VERSION, Action, Address, Response, Code, Mode, Request, Session};
 
 const TIMEOUT: Duration = Duration::from_secs(18);
 
@@ -41,14 +41,14 @@ impl Pair {
                     let Some(server) = &mut self.server else {
                         continue;
                     };
-                    let Ok(answer) = server.received(zookeeper, &bytes) else {
+                    let Ok(response) = server.received(zookeeper, &bytes) else {
                         self.server = None;
                         self.session.ended(self.now);
                         continue;
                     };
                     let events = server.events(zookeeper);
                     // The session must handle arbitrarily fragmented input.
-                    for byte in [events, answer].concat() {
+                    for byte in [events, response].concat() {
                         self.session.received(&[byte], self.now);
                     }
                 }
@@ -59,15 +59,15 @@ impl Pair {
         }
     }
 
-    fn ask(&mut self, zookeeper: &mut ZooKeeper, request: Request) -> Result<Answer, Code> {
+    fn ask(&mut self, zookeeper: &mut ZooKeeper, request: Request) -> Result<Response, Code> {
         self.session.call(1, request, self.now);
         self.settle(zookeeper);
-        let answer = self
+        let response = self
             .seen
             .iter()
-            .position(|d| matches!(d, Action::Answer(..)));
-        match self.seen.remove(answer.expect("it is answered")) {
-            Action::Answer(_, answer) => answer,
+            .position(|d| matches!(d, Action::Response(..)));
+        match self.seen.remove(response.expect("it is answered")) {
+            Action::Response(_, response) => response,
             _ => unreachable!("an answer was looked for"),
         }
     }
@@ -87,18 +87,18 @@ fn a_session_is_confined_to_its_chroot() {
     let mut whole = Pair::new("a:1");
     for path in ["/k", "/k/one"] {
         let made = whole.ask(&mut zookeeper, create(path, Mode::Persistent));
-        assert_eq!(made, Ok(Answer::Created(path.into())));
+        assert_eq!(made, Ok(Response::Created(path.into())));
     }
     let mut within = Pair::new("a:1/k/one");
     let made = within.ask(&mut zookeeper, create("/n", Mode::Ephemeral));
-    assert_eq!(made, Ok(Answer::Created("/n".into())));
+    assert_eq!(made, Ok(Response::Created("/n".into())));
     assert!(zookeeper.listed().contains_key("/k/one/n"));
     let children = Request::Children {
         path: "/".into(),
         watch: true,
     };
     match within.ask(&mut zookeeper, children) {
-        Ok(Answer::Children(names, _)) => assert_eq!(names, ["n"]),
+        Ok(Response::Children(names, _)) => assert_eq!(names, ["n"]),
         other => panic!("{other:?}"),
     }
     let deleted = within.ask(
@@ -108,7 +108,7 @@ fn a_session_is_confined_to_its_chroot() {
             version: ANY_VERSION,
         },
     );
-    assert_eq!(deleted, Ok(Answer::Done));
+    assert_eq!(deleted, Ok(Response::Done));
     let changed = |d: &Action| matches!(d, Action::Changed(change) if change.path == "/");
     assert!(within.seen.iter().any(changed), "{:?}", within.seen);
 }
@@ -157,7 +157,7 @@ fn a_multi_is_atomic() {
     assert_eq!(refused, Err(Code::NoNode));
     assert!(zookeeper.listed().is_empty());
     let made = pair.ask(&mut zookeeper, both("/a/b"));
-    assert!(matches!(made, Ok(Answer::Multi(answers)) if answers.len() == 2));
+    assert!(matches!(made, Ok(Response::Multi(responses)) if responses.len() == 2));
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_session_survives_a_disconnect_but_not_its_timeout() {
     pair.server = None;
     pair.now += Duration::from_secs(1);
     pair.settle(&mut zookeeper);
-    let lost = Action::Answer(7, Err(Code::ConnectionLoss));
+    let lost = Action::Response(7, Err(Code::ConnectionLoss));
     assert_eq!(std::mem::take(&mut pair.seen), [lost, Action::Resumed]);
     assert_eq!(pair.session.id(), first);
     zookeeper.end_session(first);

@@ -12,14 +12,14 @@ use milena_coordinator::{
     Response, build_batch,
 };
 use milena_records::{Codec, Compression};
-use toy::{Answer, Ask, Toy};
+use toy::{ToyResponse, Ask, Toy};
 
 const SHARD: i32 = 3;
 
 /// An effect that can be compared.
 #[derive(Debug, PartialEq)]
 enum Seen {
-    Answer(u64, Answer),
+    Response(u64, ToyResponse),
     Append(Epoch, Batch),
     Load(Epoch),
     Ended(u64, ErrorCode),
@@ -66,8 +66,8 @@ impl Bench {
     fn seen(&mut self) -> Vec<Seen> {
         let effects = std::iter::from_fn(|| self.dispatcher.poll());
         let seen = effects.map(|effect| match effect {
-            Effect::Answer { to, answer } => answered(to, answer),
-            Effect::LargeAnswer { to, answer } => answered(to, answer.make()),
+            Effect::Respond { to, response } => response_effect(to, response),
+            Effect::LargeResponse { to, response } => response_effect(to, response.make()),
             Effect::Append { epoch, batch, .. } => Seen::Append(epoch, batch),
             Effect::Load { epoch, .. } => Seen::Load(epoch),
             Effect::TransactionEnded { to, error } => Seen::Ended(to, error),
@@ -110,13 +110,13 @@ fn loaded(epoch: i32, log_end: i64, high_watermark: i64) -> Event {
     }
 }
 
-fn answered(to: u64, answer: Box<dyn Response>) -> Seen {
-    let answer: Box<dyn Any> = answer;
-    Seen::Answer(to, *answer.downcast().expect("a toy's answer"))
+fn response_effect(to: u64, response: Box<dyn Response>) -> Seen {
+    let response: Box<dyn Any> = response;
+    Seen::Response(to, *response.downcast().expect("a toy's answer"))
 }
 
-fn reply(to: u64, answer: Answer) -> Seen {
-    Seen::Answer(to, answer)
+fn reply(to: u64, response: ToyResponse) -> Seen {
+    Seen::Response(to, response)
 }
 
 fn puts(epoch: i32, pairs: &[(&str, i64)]) -> Seen {
@@ -139,18 +139,18 @@ fn an_append_that_commits_immediately_is_visible_immediately() {
         let (put, out) = bench.ask(Ask::Put("a", value));
         assert_eq!(out, [puts(1, &[("a", value)])]);
         assert_eq!(bench.committed(value), []);
-        assert_eq!(bench.appended(value - 1), [reply(put, Answer::Done)]);
+        assert_eq!(bench.appended(value - 1), [reply(put, ToyResponse::Done)]);
         let (get, out) = bench.ask(Ask::Get("a"));
-        assert_eq!(out, [reply(get, Answer::Value(Some(value)))]);
+        assert_eq!(out, [reply(get, ToyResponse::Value(Some(value)))]);
     }
     // From now on replicas lag behind, and then they catch up.
     let (put, _) = bench.ask(Ask::Put("a", 9));
     bench.appended(3);
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Value(Some(3)))]);
-    assert_eq!(bench.committed(4), [reply(put, Answer::Done)]);
+    assert_eq!(out, [reply(get, ToyResponse::Value(Some(3)))]);
+    assert_eq!(bench.committed(4), [reply(put, ToyResponse::Done)]);
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Value(Some(9)))]);
+    assert_eq!(out, [reply(get, ToyResponse::Value(Some(9)))]);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
     assert_eq!(out, [puts(1, &[("a", 1)])]);
     assert_eq!(bench.appended(0), []);
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Value(None))]);
+    assert_eq!(out, [reply(get, ToyResponse::Value(None))]);
     // A write without records waits for those before it.
     let (newest, out) = bench.ask(Ask::Newest("a"));
     assert_eq!(out, []);
@@ -169,12 +169,12 @@ fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
     assert_eq!(
         out,
         [
-            reply(put, Answer::Done),
-            reply(newest, Answer::Value(Some(1)))
+            reply(put, ToyResponse::Done),
+            reply(newest, ToyResponse::Value(Some(1)))
         ]
     );
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Value(Some(1)))]);
+    assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
@@ -187,9 +187,9 @@ fn requests_are_queued_during_an_append() {
     assert_eq!(out, []);
     // The second request sees the first one's write.
     assert_eq!(bench.appended(0), [puts(1, &[("a", 6)])]);
-    assert_eq!(bench.committed(1), [reply(first, Answer::Done)]);
-    assert_eq!(bench.appended(1), [reply(get, Answer::Value(Some(1)))]);
-    assert_eq!(bench.committed(2), [reply(second, Answer::Done)]);
+    assert_eq!(bench.committed(1), [reply(first, ToyResponse::Done)]);
+    assert_eq!(bench.appended(1), [reply(get, ToyResponse::Value(Some(1)))]);
+    assert_eq!(bench.committed(2), [reply(second, ToyResponse::Done)]);
 }
 
 #[test]
@@ -203,14 +203,14 @@ fn a_refused_append_changes_nothing() {
         result,
     });
     // The error is converted for clients.
-    let failed = Answer::Failed(ErrorCode::NotCoordinator);
-    assert_eq!(out, [reply(put, failed), reply(get, Answer::Value(None))]);
+    let failed = ToyResponse::Failed(ErrorCode::NotCoordinator);
+    assert_eq!(out, [reply(put, failed), reply(get, ToyResponse::Value(None))]);
     // An unexpected append result is ignored.
     assert_eq!(bench.appended(7), []);
     let (put, out) = bench.ask(Ask::Unwritable);
     assert_eq!(
         out,
-        [reply(put, Answer::Failed(ErrorCode::UnknownServerError))]
+        [reply(put, ToyResponse::Failed(ErrorCode::UnknownServerError))]
     );
 }
 
@@ -225,13 +225,13 @@ fn non_atomic_records_are_split_into_batches() {
     let (together, out) = bench.ask(Ask::PutAll(pairs.to_vec(), false));
     assert_eq!(out, [puts(1, &pairs)]);
     bench.appended(0);
-    assert_eq!(bench.committed(3), [reply(together, Answer::Done)]);
+    assert_eq!(bench.committed(3), [reply(together, ToyResponse::Done)]);
     let (apart, out) = bench.ask(Ask::PutAll(pairs.to_vec(), true));
     assert_eq!(out, [puts(1, &pairs[..1])]);
     assert_eq!(bench.appended(3), [puts(1, &pairs[1..])]);
     assert_eq!(bench.committed(4), []);
     assert_eq!(bench.appended(4), []);
-    assert_eq!(bench.committed(6), [reply(apart, Answer::Done)]);
+    assert_eq!(bench.committed(6), [reply(apart, ToyResponse::Done)]);
 }
 
 #[test]
@@ -245,8 +245,8 @@ fn the_follow_up_action_runs_before_the_next_request() {
     assert_eq!(
         out,
         [
-            reply(put, Answer::Done),
-            reply(add, Answer::Done),
+            reply(put, ToyResponse::Done),
+            reply(add, ToyResponse::Done),
             puts(1, &[("a", 2)])
         ]
     );
@@ -294,7 +294,7 @@ fn responses_time_out_and_timers_fire() {
     bench.now_ms = 4999;
     assert_eq!(bench.step(Event::Tick), []);
     bench.now_ms = 5000;
-    let late = Answer::Failed(ErrorCode::CoordinatorNotAvailable);
+    let late = ToyResponse::Failed(ErrorCode::CoordinatorNotAvailable);
     assert_eq!(bench.step(Event::Tick), [reply(put, late)]);
     assert_eq!(
         bench.dispatcher.next_deadline(),
@@ -309,7 +309,7 @@ fn responses_time_out_and_timers_fire() {
     // The timed-out record is still committed.
     bench.committed(3);
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Value(Some(1)))]);
+    assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
         shard: SHARD,
         epoch: Some(Epoch(2)),
     });
-    let gone = || Answer::Failed(ErrorCode::NotCoordinator);
+    let gone = || ToyResponse::Failed(ErrorCode::NotCoordinator);
     assert_eq!(
         out,
         [
@@ -354,7 +354,7 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     assert_eq!(bench.step(elected(4)), [load(4)]);
     assert_eq!(bench.step(elected(4)), []);
     let (early, out) = bench.ask(Ask::Get("a"));
-    let loading = Answer::Failed(ErrorCode::CoordinatorLoadInProgress);
+    let loading = ToyResponse::Failed(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(out, [reply(early, loading)]);
     // A newer election restarts loading, and records read for the older one are ignored.
     assert_eq!(bench.step(elected(5)), [load(5)]);
@@ -371,11 +371,11 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     bench.step(loaded(5, 4, 2));
     for (key, value) in [("a", Some(1)), ("b", Some(1)), ("c", None), ("stale", None)] {
         let (get, out) = bench.ask(Ask::Get(key));
-        assert_eq!(out, [reply(get, Answer::Value(value))], "{key}");
+        assert_eq!(out, [reply(get, ToyResponse::Value(value))], "{key}");
     }
     let (newest, out) = bench.ask(Ask::Newest("a"));
     assert_eq!(out, []);
-    assert_eq!(bench.committed(4), [reply(newest, Answer::Value(Some(9)))]);
+    assert_eq!(bench.committed(4), [reply(newest, ToyResponse::Value(Some(9)))]);
     // Remaining leader in a new epoch changes only the epoch of appends.
     assert_eq!(bench.step(elected(6)), []);
     let (_, out) = bench.ask(Ask::Put("a", 1));
@@ -402,7 +402,7 @@ fn a_shard_that_fails_to_load_is_not_served() {
     });
     bench.step(loaded(1, 1, 1));
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Failed(ErrorCode::NotCoordinator))]);
+    assert_eq!(out, [reply(get, ToyResponse::Failed(ErrorCode::NotCoordinator))]);
     // The next election tries again.
     assert_eq!(bench.step(elected(2)).len(), 1);
     let result = Err("a disk error".to_string());
@@ -421,13 +421,13 @@ fn a_shard_that_fails_to_load_is_not_served() {
 fn a_response_combines_several_shards_in_request_order() {
     let mut bench = Bench::active();
     let now = bench.now();
-    let join = |parts: Vec<Answer>| {
+    let join = |parts: Vec<ToyResponse>| {
         let values = parts.iter().map(|part| match part {
-            Answer::Value(value) => value.unwrap_or(0),
-            Answer::Done => 1,
-            Answer::Failed(_) => -1,
+            ToyResponse::Value(value) => value.unwrap_or(0),
+            ToyResponse::Done => 1,
+            ToyResponse::Failed(_) => -1,
         });
-        Answer::Value(Some(values.fold(0, |all, value| all * 10 + value)))
+        ToyResponse::Value(Some(values.fold(0, |all, value| all * 10 + value)))
     };
     // The first waits for its records, the second completes immediately, and the third's shard is not led here.
     let operations = vec![
@@ -438,14 +438,14 @@ fn a_response_combines_several_shards_in_request_order() {
     bench.dispatcher.ask_each(7, operations, join, now);
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     assert_eq!(bench.appended(0), []);
-    let whole = Answer::Value(Some(100 - 1));
+    let whole = ToyResponse::Value(Some(100 - 1));
     assert_eq!(bench.committed(1), [reply(7, whole)]);
     let operations = vec![(SHARD, Ask::Get("a")), (SHARD, Ask::Get("b"))];
     bench.dispatcher.ask_each_large(8, operations, join, now);
-    assert_eq!(bench.seen(), [reply(8, Answer::Value(Some(10)))]);
+    assert_eq!(bench.seen(), [reply(8, ToyResponse::Value(Some(10)))]);
     // With no operations, the response is sent immediately.
     bench.dispatcher.ask_each(8, Vec::<(i32, Ask)>::new(), join, now);
-    assert_eq!(bench.seen(), [reply(8, Answer::Value(Some(0)))]);
+    assert_eq!(bench.seen(), [reply(8, ToyResponse::Value(Some(0)))]);
 }
 
 #[test]
@@ -456,7 +456,7 @@ fn a_notification_produces_no_response() {
     bench.appended(0);
     assert_eq!(bench.committed(1), []);
     let (get, out) = bench.ask(Ask::Get("a"));
-    assert_eq!(out, [reply(get, Answer::Value(Some(1)))]);
+    assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ type ShardContext<'a> = ShardContextOf<'a, Toy>;
 #[derive(Debug, Default)]
 pub struct Toy {
     numbers: BTreeMap<String, i64>,
-    kept: Vec<Ticket<Answer>>,
+    kept: Vec<Ticket<ToyResponse>>,
     pub failures: Vec<ErrorCode>,
 }
 
@@ -33,7 +33,7 @@ pub enum Ask {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ToyResponse {
     Done,
     Value(Option<i64>),
     Failed(ErrorCode),
@@ -52,13 +52,13 @@ fn put(key: &str, value: i64) -> Put {
     (key.to_string(), value)
 }
 
-impl milena_protocol::Answer for Answer {
-    fn failed(self, error: ErrorCode) -> Answer {
-        Answer::Failed(error)
+impl milena_protocol::Failable for ToyResponse {
+    fn failed(self, error: ErrorCode) -> ToyResponse {
+        ToyResponse::Failed(error)
     }
 }
 
-impl Response for Answer {
+impl Response for ToyResponse {
     fn encode(&self, _: &mut Writer, _: i16) -> Result<(), EncodeError> {
         unreachable!("it is looked at, not sent")
     }
@@ -67,12 +67,12 @@ impl Response for Answer {
 }
 
 impl ShardOperation<Toy> for Ask {
-    type Answer = Answer;
+    type Output = ToyResponse;
 
     fn decide(
         self,
         shard: &mut Toy,
-        ticket: Ticket<Answer>,
+        ticket: Ticket<ToyResponse>,
         context: &mut ShardContext<'_>,
     ) -> Option<WriteOf<Toy>> {
         let write = match self {
@@ -89,12 +89,12 @@ impl ShardOperation<Toy> for Ask {
             Ask::Unwritable => Write::new(vec![put("unwritable", 0)]),
             Ask::Get(key) => {
                 let value = context.committed(shard).get(key).copied();
-                context.reply(ticket, Answer::Value(value));
+                context.reply(ticket, ToyResponse::Value(value));
                 return None;
             }
             Ask::Newest(key) => {
-                let value = Answer::Value(shard.numbers.get(key).copied());
-                return Some(Write::new(Vec::new()).answer(ticket, value));
+                let value = ToyResponse::Value(shard.numbers.get(key).copied());
+                return Some(Write::new(Vec::new()).respond(ticket, value));
             }
             Ask::Alarm(at) => {
                 context.schedule("alarm", milena_base::Instant::from_millis(at));
@@ -105,11 +105,11 @@ impl ShardOperation<Toy> for Ask {
                 return None;
             }
         };
-        Some(write.answer(ticket, Answer::Done))
+        Some(write.respond(ticket, ToyResponse::Done))
     }
 
-    fn refused(self, error: ErrorCode) -> Answer {
-        Answer::Failed(error)
+    fn refused(self, error: ErrorCode) -> ToyResponse {
+        ToyResponse::Failed(error)
     }
 }
 
@@ -163,7 +163,7 @@ impl Shard for Toy {
 
     fn unloaded(&mut self, context: &mut ShardContext<'_>) {
         for ticket in self.kept.drain(..) {
-            context.reply(ticket, Answer::Failed(ErrorCode::NotCoordinator));
+            context.reply(ticket, ToyResponse::Failed(ErrorCode::NotCoordinator));
         }
     }
 

@@ -12,7 +12,7 @@ use milena_protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
 use milena_protocol::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, Answer, Refuse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, Failable, Refuse,
 };
 
 use super::GroupCoordinator;
@@ -40,9 +40,9 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
     }
 
     fn refused_because(&self, refused: Refusal) -> Self::Response {
-        let mut answer = self.refusal(refused.code);
-        answer.error_message = refused.message.map(Into::into);
-        answer
+        let mut response = self.refusal(refused.code);
+        response.error_message = refused.message.map(Into::into);
+        response
     }
 
     fn change(
@@ -53,13 +53,13 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
         let group = shard.share_group_for(&self.group_id, true)?;
         group.validate_delete()?;
         let epoch = group.epoch + 1;
-        let mut answer = AlterShareGroupOffsetsResponse::default();
+        let mut response = AlterShareGroupOffsetsResponse::default();
         let (mut topics, mut partitions) = (NamedPartitions::new(), Vec::new());
         for topic in &self.topics {
             let id = shard.topics.id(&topic.topic_name).unwrap_or_default();
-            let answered = answered(topic, id, &*shard.topics);
-            let accepted = topic.partitions.iter().zip(&answered.partitions);
-            let accepted = accepted.filter(|(_, answered)| answered.error_code == 0);
+            let result = topic_response(topic, id, &*shard.topics);
+            let accepted = topic.partitions.iter().zip(&result.partitions);
+            let accepted = accepted.filter(|(_, result)| result.error_code == 0);
             let mut of_topic = BTreeSet::new();
             for (partition, _) in accepted {
                 let of = TopicIdPartition::new(id, partition.partition_index);
@@ -73,36 +73,36 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
             if !of_topic.is_empty() {
                 topics.insert(id, (topic.topic_name.detached(), of_topic));
             }
-            answer.responses.push(answered);
+            response.responses.push(result);
         }
         if partitions.is_empty() {
-            return Ok(Write::new(Vec::new()).answer(ticket, answer));
+            return Ok(Write::new(Vec::new()).respond(ticket, response));
         }
         let records = vec![
             group.epoch_record(epoch, group.metadata_hash),
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
-        let then = Then::Altered(ticket, answer);
+        let then = Then::Altered(ticket, response);
         let write = shard.share.ask_after(&group.id, records, partitions, then);
         Ok(write.map_after(After::Share))
     }
 }
 
-fn answered(
+fn topic_response(
     topic: &AlterShareGroupOffsetsRequestTopic,
     id: Uuid,
     topics: &dyn Topics,
 ) -> AlterShareGroupOffsetsResponseTopic {
     let partitions = topic.partitions.iter().map(|partition| {
         let exists = topics.has_partition(&topic.topic_name, partition.partition_index);
-        let answered = AlterShareGroupOffsetsResponsePartition {
+        let result = AlterShareGroupOffsetsResponsePartition {
             partition_index: partition.partition_index,
             ..Default::default()
         };
         if exists {
-            answered
+            result
         } else {
-            answered.failed(ErrorCode::UnknownTopicOrPartition)
+            result.failed(ErrorCode::UnknownTopicOrPartition)
         }
     });
     AlterShareGroupOffsetsResponseTopic {

@@ -20,11 +20,11 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let shared = dispatcher.shared();
         if !shared.topics.consumer_protocol() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let assignors = &shared.config.consumer.assignors;
         if let Err((code, why)) = check(&self, context.api_version, assignors) {
-            return dispatcher.answer(to, refusal(code, Some(why)));
+            return dispatcher.respond(to, refusal(code, Some(why)));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -49,7 +49,7 @@ struct Heartbeat {
 }
 
 impl ShardOperation<GroupShard> for Heartbeat {
-    type Answer = ConsumerGroupHeartbeatResponse;
+    type Output = ConsumerGroupHeartbeatResponse;
 
     fn decide(
         self,
@@ -61,11 +61,11 @@ impl ShardOperation<GroupShard> for Heartbeat {
             LEAVE_EPOCH | LEAVE_STATIC_EPOCH => shard.leave_consumer(&self.request, context),
             _ => self.stay(shard, context),
         };
-        let (write, answer) = decided.unwrap_or_else(|refused| {
-            let answer = refusal(refused.code, refused.message);
-            (Write::new(Vec::new()), answer)
+        let (write, response) = decided.unwrap_or_else(|refused| {
+            let response = refusal(refused.code, refused.message);
+            (Write::new(Vec::new()), response)
         });
-        Some(write.answer(ticket, answer))
+        Some(write.respond(ticket, response))
     }
 
     fn refused(self, error: ErrorCode) -> ConsumerGroupHeartbeatResponse {
@@ -90,9 +90,9 @@ impl Heartbeat {
         }
         let groups = &mut shard.consumer;
         groups.schedule_member_session(&change.group, &new, context);
-        let answer = groups.heartbeat_answer(request, &old, &new);
+        let response = groups.heartbeat_response(request, &old, &new);
         let write = groups.write_of(change, &self.context);
-        Ok((write.map_after(After::Consumer), answer))
+        Ok((write.map_after(After::Consumer), response))
     }
 }
 

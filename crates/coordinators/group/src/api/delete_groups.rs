@@ -23,18 +23,18 @@ impl Request<GroupShard> for DeleteGroupsRequest {
         groups.retain(|group| seen.insert(group.clone()));
         let delete = |id: Str| (dispatcher.shard_of(&id), Delete(id));
         let operations = groups.into_iter().map(delete).collect();
-        let answer = |results| DeleteGroupsResponse {
+        let compose = |results| DeleteGroupsResponse {
             results,
             ..Default::default()
         };
-        dispatcher.ask_each(to, operations, answer, now);
+        dispatcher.ask_each(to, operations, compose, now);
     }
 }
 
 struct Delete(Str);
 
 impl ShardOperation<GroupShard> for Delete {
-    type Answer = DeletableGroupResult;
+    type Output = DeletableGroupResult;
 
     fn decide(
         self,
@@ -54,8 +54,8 @@ impl ShardOperation<GroupShard> for Delete {
             group.kind().tombstones(id, &mut records);
             Ok(())
         });
-        let answer = self.refused(deleted.err().unwrap_or(ErrorCode::None));
-        Some(Write::new(records).answer(ticket, answer))
+        let response = self.refused(deleted.err().unwrap_or(ErrorCode::None));
+        Some(Write::new(records).respond(ticket, response))
     }
 
     fn refused(self, error: ErrorCode) -> DeletableGroupResult {

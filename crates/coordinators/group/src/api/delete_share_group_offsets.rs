@@ -31,9 +31,9 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
     }
 
     fn refused_because(&self, refused: Refusal) -> Self::Response {
-        let mut answer = self.refusal(refused.code);
-        answer.error_message = refused.message.map(Into::into);
-        answer
+        let mut response = self.refusal(refused.code);
+        response.error_message = refused.message.map(Into::into);
+        response
     }
 
     fn change(
@@ -44,7 +44,7 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
         let group = shard.share_group_for(&self.group_id, false)?;
         group.validate_delete()?;
         let mut topics = ShareTopics::clone(&group.topics);
-        let mut answer = DeleteShareGroupOffsetsResponse::default();
+        let mut response = DeleteShareGroupOffsetsResponse::default();
         let mut partitions = Vec::new();
         for topic in &self.topics {
             let name = topic.topic_name.detached();
@@ -54,7 +54,7 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
                 id,
                 initialized.is_some() || id.is_some_and(|id| topics.deleting.contains_key(&id)),
             ) else {
-                answer.responses.push(unknown(name, id.is_some()));
+                response.responses.push(unknown(name, id.is_some()));
                 continue;
             };
             // An unfinished deletion is repeated in full.
@@ -64,10 +64,10 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
             topics.deleting.insert(id, name);
         }
         if partitions.is_empty() {
-            return Ok(Write::new(Vec::new()).answer(ticket, answer));
+            return Ok(Write::new(Vec::new()).respond(ticket, response));
         }
         let records = vec![group.topics_record(topics)];
-        let then = Then::OffsetsDeleted(ticket, answer);
+        let then = Then::OffsetsDeleted(ticket, response);
         let write = shard.share.ask_after(&group.id, records, partitions, then);
         Ok(write.map_after(After::Share))
     }

@@ -3,7 +3,7 @@
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::describe_groups_response::DescribedGroup;
-use milena_protocol::{Answer, DescribeGroupsRequest, DescribeGroupsResponse, Str};
+use milena_protocol::{Failable, DescribeGroupsRequest, DescribeGroupsResponse, Str};
 
 use super::GroupCoordinator;
 use crate::classic::{ClassicGroup, ClassicState};
@@ -29,12 +29,12 @@ impl Request<GroupShard> for DescribeGroupsRequest {
             (dispatcher.shard_of(&describe.id), describe)
         };
         let operations = self.groups.into_iter().map(describe).collect();
-        let answer = |groups| DescribeGroupsResponse {
+        let compose = |groups| DescribeGroupsResponse {
             groups,
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.ask_each_large(to, operations, answer, now);
+        dispatcher.ask_each_large(to, operations, compose, now);
     }
 }
 
@@ -44,7 +44,7 @@ struct Describe {
 }
 
 impl ShardOperation<GroupShard> for Describe {
-    type Answer = DescribedGroup;
+    type Output = DescribedGroup;
 
     fn decide(
         self,

@@ -8,7 +8,7 @@ use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use milena_protocol::{
-    Answer, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Refuse, Str,
+    Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Refuse, Str,
 };
 
 use super::GroupCoordinator;
@@ -22,25 +22,25 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.share_protocol() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let describe = |group| {
             let describe = Describe(group);
             (dispatcher.shard_of(&describe.0.group_id), describe)
         };
         let operations = self.groups.into_iter().map(describe).collect();
-        let answer = |groups| DescribeShareGroupOffsetsResponse {
+        let compose = |groups| DescribeShareGroupOffsetsResponse {
             groups,
             ..Default::default()
         };
-        dispatcher.ask_each(to, operations, answer, now);
+        dispatcher.ask_each(to, operations, compose, now);
     }
 }
 
 struct Describe(DescribeShareGroupOffsetsRequestGroup);
 
 impl ShardOperation<GroupShard> for Describe {
-    type Answer = DescribeShareGroupOffsetsResponseGroup;
+    type Output = DescribeShareGroupOffsetsResponseGroup;
 
     /// If topics are named, the group need not exist. Otherwise all topics that the group has read are described.
     fn decide(
@@ -68,12 +68,12 @@ impl ShardOperation<GroupShard> for Describe {
                 known.collect()
             }
         };
-        let answer = DescribeShareGroupOffsetsResponseGroup {
+        let response = DescribeShareGroupOffsetsResponseGroup {
             group_id: group_id.clone(),
             topics,
             ..Default::default()
         };
-        shard.share.look(&group_id, ticket, answer, context);
+        shard.share.look(&group_id, ticket, response, context);
         None
     }
 

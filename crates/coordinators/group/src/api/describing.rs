@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 use milena_coordinator::{ShardOperation, Ticket};
 use milena_protocol::{
-    Answer, Str, consumer_group_describe_response as consumer,
+    Failable, Str, consumer_group_describe_response as consumer,
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 
@@ -20,7 +20,7 @@ pub(super) struct Describe<F> {
 }
 
 /// A group's entry in a describe response.
-pub(super) trait Described: Answer + Send + 'static {
+pub(super) trait Described: Failable + Send + 'static {
     /// The entry for a group that cannot be described.
     fn missing(group_id: Str, error: ErrorCode, why: Option<Str>) -> Self;
 }
@@ -41,7 +41,7 @@ where
     F: FnOnce(&GroupShard, &Committed, &Str) -> Option<D> + Send + 'static,
     D: Described,
 {
-    type Answer = D;
+    type Output = D;
 
     fn decide(
         self,

@@ -15,7 +15,7 @@ impl Request<GroupShard> for HeartbeatRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.ask(to, shard, self, now);
@@ -23,7 +23,7 @@ impl Request<GroupShard> for HeartbeatRequest {
 }
 
 impl ShardOperation<GroupShard> for HeartbeatRequest {
-    type Answer = HeartbeatResponse;
+    type Output = HeartbeatResponse;
 
     fn decide(
         self,
@@ -38,7 +38,7 @@ impl ShardOperation<GroupShard> for HeartbeatRequest {
                 None => ErrorCode::UnknownMemberId,
             },
         };
-        Some(Write::new(Vec::new()).answer(ticket, self.refusal(error)))
+        Some(Write::new(Vec::new()).respond(ticket, self.refusal(error)))
     }
 
     fn refused(self, error: ErrorCode) -> HeartbeatResponse {

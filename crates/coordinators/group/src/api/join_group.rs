@@ -24,23 +24,23 @@ impl Request<GroupShard> for JoinGroupRequest {
         let version = context.api_version;
         if let Some(error) = what_is_wrong(&self, &dispatcher.shared().config) {
             let refused = join_error(self.member_id, error);
-            return dispatcher.answer(to, in_version(refused, version));
+            return dispatcher.respond(to, in_version(refused, version));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Join {
             context,
             request: self,
         };
-        let answer = move |answer| in_version(answer, version);
-        dispatcher.ask_then(to, shard, operation, answer, now);
+        let to_response = move |response| in_version(response, version);
+        dispatcher.ask_then(to, shard, operation, to_response, now);
     }
 }
 
-fn in_version(mut answer: JoinGroupResponse, version: i16) -> JoinGroupResponse {
+fn in_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
     if version < NULL_PROTOCOL_NAME_FROM {
-        answer.protocol_name.get_or_insert(Str::EMPTY);
+        response.protocol_name.get_or_insert(Str::EMPTY);
     }
-    answer
+    response
 }
 
 /// The error response to a JoinGroup that reaches no group.
@@ -63,7 +63,7 @@ struct Join {
 }
 
 impl ShardOperation<GroupShard> for Join {
-    type Answer = JoinGroupResponse;
+    type Output = JoinGroupResponse;
 
     /// A client without a member id creates the group that it joins. The group is written immediately.
     fn decide(
@@ -107,8 +107,8 @@ impl ShardOperation<GroupShard> for Join {
     }
 
     /// The member keeps its id for the retry.
-    fn failed(answer: JoinGroupResponse, error: ErrorCode) -> JoinGroupResponse {
-        join_error(answer.member_id, error)
+    fn failed(response: JoinGroupResponse, error: ErrorCode) -> JoinGroupResponse {
+        join_error(response.member_id, error)
     }
 }
 

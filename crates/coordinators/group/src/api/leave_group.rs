@@ -26,7 +26,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
         now: Now,
     ) {
         if self.group_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         if context.api_version >= MEMBERS_FROM {
@@ -37,20 +37,20 @@ impl Request<GroupShard> for LeaveGroupRequest {
             member_id: std::mem::take(&mut self.member_id),
             ..Default::default()
         }];
-        let answer = |mut answer: LeaveGroupResponse| {
-            let members = std::mem::take(&mut answer.members);
+        let to_response = |mut response: LeaveGroupResponse| {
+            let members = std::mem::take(&mut response.members);
             let failed = members.iter().find(|member| member.error_code != 0);
-            if let Some(failed) = failed.filter(|_| answer.error_code == 0) {
-                answer.error_code = failed.error_code;
+            if let Some(failed) = failed.filter(|_| response.error_code == 0) {
+                response.error_code = failed.error_code;
             }
-            answer
+            response
         };
-        dispatcher.ask_then(to, shard, self, answer, now);
+        dispatcher.ask_then(to, shard, self, to_response, now);
     }
 }
 
 impl ShardOperation<GroupShard> for LeaveGroupRequest {
-    type Answer = LeaveGroupResponse;
+    type Output = LeaveGroupResponse;
 
     fn decide(
         self,
@@ -59,18 +59,18 @@ impl ShardOperation<GroupShard> for LeaveGroupRequest {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
-            let (answer, write) = shard.leave_classic(&group, &self, context);
-            return Some(write.answer(ticket, answer));
+            let (response, write) = shard.leave_classic(&group, &self, context);
+            return Some(write.respond(ticket, response));
         }
-        let mut answer = None;
+        let mut response = None;
         let write = shard.classic(self.group_id.detached(), |group, config| {
             let (left, write) = group.leave(&self, config, context);
-            answer = Some(left);
+            response = Some(left);
             write
         });
-        let answer = answer.unwrap_or_else(|| all_unknown(self));
+        let response = response.unwrap_or_else(|| all_unknown(self));
         let write = write.unwrap_or_else(|| Write::new(Vec::new()));
-        Some(write.answer(ticket, answer))
+        Some(write.respond(ticket, response))
     }
 
     fn refused(self, error: ErrorCode) -> LeaveGroupResponse {

@@ -18,12 +18,12 @@ impl Request<GroupShard> for ListGroupsRequest {
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         let shards = dispatcher.possibly_led().into_iter();
         let operations = shards.map(|shard| (shard, List)).collect();
-        dispatcher.ask_each_large(to, operations, move |parts| answer(&self, parts), now);
+        dispatcher.ask_each_large(to, operations, move |parts| build_response(&self, parts), now);
     }
 }
 
 /// If one shard fails, the whole request fails, because a partial list would be mistaken for a complete one.
-fn answer(
+fn build_response(
     request: &ListGroupsRequest,
     parts: Vec<Result<Vec<ListedGroup>, ErrorCode>>,
 ) -> ListGroupsResponse {
@@ -70,12 +70,12 @@ fn chosen(
 struct List;
 
 impl ShardOperation<GroupShard> for List {
-    type Answer = Result<Vec<ListedGroup>, ErrorCode>;
+    type Output = Result<Vec<ListedGroup>, ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let committed = context.committed(shard);
@@ -92,7 +92,7 @@ impl ShardOperation<GroupShard> for List {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         match error {
             // A partition that moved away is listed by its new leader.
             ErrorCode::NotCoordinator => Ok(Vec::new()),

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-/// Appends `answered` to `refused`. If a topic's key is already there, `join` adds it to the first topic with that key.
+/// Appends `results` to `refused`. If a topic's key is already there, `join` adds it to the first topic with that key.
 pub(super) fn merge_topics<T, K: Ord>(
     mut refused: Vec<T>,
-    answered: Vec<T>,
+    results: Vec<T>,
     key: impl Fn(&T) -> K,
     join: impl Fn(&mut T, T),
 ) -> Vec<T> {
@@ -13,7 +13,7 @@ pub(super) fn merge_topics<T, K: Ord>(
     for (place, topic) in refused.iter().enumerate() {
         places.entry(key(topic)).or_insert(place);
     }
-    for topic in answered {
+    for topic in results {
         let place = *places.entry(key(&topic)).or_insert(refused.len());
         match refused.get_mut(place) {
             Some(first) => join(first, topic),
@@ -37,8 +37,8 @@ mod tests {
             topic.0
         };
         let refused = vec![(3, 1), (1, 1)];
-        let answered = vec![(2, 1), (1, 1), (2, 1), (0, 1)];
-        let merged = merge_topics(refused, answered, key, |first, other| first.1 += other.1);
+        let results = vec![(2, 1), (1, 1), (2, 1), (0, 1)];
+        let merged = merge_topics(refused, results, key, |first, other| first.1 += other.1);
         assert_eq!(merged, [(3, 1), (1, 2), (2, 2), (0, 1)]);
         assert_eq!(lookups.get(), 6);
     }

@@ -39,11 +39,11 @@ impl Request<GroupShard> for OffsetCommitRequest {
         let version = context.api_version;
         let refused = split(&mut self, version, &*dispatcher.shared().topics);
         if self.topics.is_empty() {
-            let answer = OffsetCommitResponse {
+            let response = OffsetCommitResponse {
                 topics: refused,
                 ..Default::default()
             };
-            return dispatcher.answer(to, answer);
+            return dispatcher.respond(to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let commit = Commit {
@@ -54,7 +54,7 @@ impl Request<GroupShard> for OffsetCommitRequest {
         if refused.is_empty() {
             return dispatcher.ask(to, shard, commit, now);
         }
-        dispatcher.ask_then(to, shard, commit, |answer| merge(refused, answer), now);
+        dispatcher.ask_then(to, shard, commit, |response| merge(refused, response), now);
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct Commit {
 }
 
 impl ShardOperation<GroupShard> for Commit {
-    type Answer = OffsetCommitResponse;
+    type Output = OffsetCommitResponse;
 
     fn decide(
         self,
@@ -83,11 +83,11 @@ impl ShardOperation<GroupShard> for Commit {
             metadata_max: config.offset_metadata_max,
         };
         if let Err(error) = self.admit(&committing, shard, context) {
-            let answer = self.request.refusal(error);
-            return Some(Write::new(Vec::new()).answer(ticket, answer));
+            let response = self.request.refusal(error);
+            return Some(Write::new(Vec::new()).respond(ticket, response));
         }
-        let (records, answer) = commit(&committing, context.now);
-        let write = Write::new(records).answer(ticket, answer);
+        let (records, response) = commit(&committing, context.now);
+        let write = Write::new(records).respond(ticket, response);
         Some(match self.producer {
             Some(producer) => write.within(producer),
             None => write,
@@ -189,18 +189,18 @@ fn refuse(
 /// Appends the group's results to the rejected partitions. A topic that is in both appears once.
 pub(crate) fn merge(
     refused: Vec<OffsetCommitResponseTopic>,
-    answer: OffsetCommitResponse,
+    response: OffsetCommitResponse,
 ) -> OffsetCommitResponse {
     if refused.is_empty() {
-        return answer;
+        return response;
     }
     let topics = merge_topics(
         refused,
-        answer.topics,
+        response.topics,
         |topic| (topic.name.clone(), topic.topic_id),
         |first, other| first.partitions.extend(other.partitions),
     );
-    OffsetCommitResponse { topics, ..answer }
+    OffsetCommitResponse { topics, ..response }
 }
 
 fn partition_errors(

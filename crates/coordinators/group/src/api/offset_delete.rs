@@ -21,20 +21,20 @@ impl Request<GroupShard> for OffsetDeleteRequest {
 
     fn ask<To>(mut self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let refused = split(&mut self, &*dispatcher.shared().topics);
         let shard = dispatcher.shard_of(&self.group_id);
-        let answer = |answer: OffsetDeleteResponse| match answer.error_code {
-            0 => merge(refused, answer),
-            _ => answer,
+        let to_response = |response: OffsetDeleteResponse| match response.error_code {
+            0 => merge(refused, response),
+            _ => response,
         };
-        dispatcher.ask_then(to, shard, self, answer, now);
+        dispatcher.ask_then(to, shard, self, to_response, now);
     }
 }
 
 impl ShardOperation<GroupShard> for OffsetDeleteRequest {
-    type Answer = OffsetDeleteResponse;
+    type Output = OffsetDeleteResponse;
 
     fn decide(
         self,
@@ -49,14 +49,14 @@ impl ShardOperation<GroupShard> for OffsetDeleteRequest {
             group.kind().validate_offset_delete()?;
             Ok(shard.offsets.delete(&self, group.kind(), &mut records))
         });
-        let answer = match deleted {
+        let response = match deleted {
             Ok(topics) => OffsetDeleteResponse {
                 topics,
                 ..Default::default()
             },
             Err(error) => self.refusal(error),
         };
-        Some(Write::new(records).answer(ticket, answer))
+        Some(Write::new(records).respond(ticket, response))
     }
 
     fn refused(self, error: ErrorCode) -> OffsetDeleteResponse {
@@ -93,16 +93,16 @@ fn split(request: &mut OffsetDeleteRequest, topics: &dyn Topics) -> Vec<OffsetDe
 /// Appends the group's results to the rejected partitions.
 fn merge(
     refused: Vec<OffsetDeleteResponseTopic>,
-    answer: OffsetDeleteResponse,
+    response: OffsetDeleteResponse,
 ) -> OffsetDeleteResponse {
     if refused.is_empty() {
-        return answer;
+        return response;
     }
     let topics = merge_topics(
         refused,
-        answer.topics,
+        response.topics,
         |topic| topic.name.clone(),
         |first, other| first.partitions.extend(other.partitions),
     );
-    OffsetDeleteResponse { topics, ..answer }
+    OffsetDeleteResponse { topics, ..response }
 }

@@ -48,14 +48,14 @@ impl Request<GroupShard> for OffsetFetchRequest {
             (shard, fetch)
         };
         let operations = groups.into_iter().map(fetch).collect();
-        let answer = move |groups: Vec<_>| {
+        let compose = move |groups: Vec<_>| {
             let groups = groups.into_iter().zip(held).collect();
-            answer(groups, version, &*topics)
+            build_response(groups, version, &*topics)
         };
         if has_all {
-            dispatcher.ask_each_large(to, operations, answer, now)
+            dispatcher.ask_each_large(to, operations, compose, now)
         } else {
-            dispatcher.ask_each(to, operations, answer, now)
+            dispatcher.ask_each(to, operations, compose, now)
         }
     }
 }
@@ -70,13 +70,13 @@ struct Fetch {
 type OffsetsLookup = Result<(View, OffsetFetchRequestGroup), ErrorCode>;
 
 impl ShardOperation<GroupShard> for Fetch {
-    type Answer = OffsetsLookup;
+    type Output = OffsetsLookup;
 
     /// If stable offsets are required, the response is built from the latest state and waits until that is committed.
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let id = &self.group.group_id;
@@ -97,7 +97,7 @@ impl ShardOperation<GroupShard> for Fetch {
                 table: there.then(|| offsets.table.clone()),
                 open: offsets.open.keys_of(id).cloned().collect(),
             };
-            return Some(Write::new(Vec::new()).answer(ticket, Ok((view, self.group))));
+            return Some(Write::new(Vec::new()).respond(ticket, Ok((view, self.group))));
         }
         let view = View {
             table: there.then_some(committed.offsets),
@@ -107,12 +107,12 @@ impl ShardOperation<GroupShard> for Fetch {
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 
     /// Consumers before 3.9 retry only after `NOT_COORDINATOR`.
-    fn failed(_: Self::Answer, error: ErrorCode) -> Self::Answer {
+    fn failed(_: Self::Output, error: ErrorCode) -> Self::Output {
         Err(match error {
             ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
             other => other,
@@ -220,7 +220,7 @@ fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetc
 }
 
 /// Builds the response in the request's version, with the groups in request order.
-fn answer(
+fn build_response(
     groups: Vec<(OffsetsLookup, GroupRefusals)>,
     version: i16,
     topics: &dyn Topics,

@@ -15,7 +15,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.share_protocol() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
             let find = |shard: &GroupShard, committed: &Committed, id: &Str| {
@@ -26,11 +26,11 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
             (dispatcher.shard_of(&id), Describe { id, kind, find })
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
-        let answer = |groups| ShareGroupDescribeResponse {
+        let compose = |groups| ShareGroupDescribeResponse {
             groups,
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.ask_each_large(to, operations, answer, now);
+        dispatcher.ask_each_large(to, operations, compose, now);
     }
 }

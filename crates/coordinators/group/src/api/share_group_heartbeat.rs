@@ -21,11 +21,11 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if !dispatcher.shared().topics.share_protocol() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         if let Some(why) = what_is_wrong(&self) {
-            let answer = refusal(ErrorCode::InvalidRequest, Some(why.into()));
-            return dispatcher.answer(to, answer);
+            let response = refusal(ErrorCode::InvalidRequest, Some(why.into()));
+            return dispatcher.respond(to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -68,7 +68,7 @@ struct Heartbeat {
 }
 
 impl ShardOperation<GroupShard> for Heartbeat {
-    type Answer = ShareGroupHeartbeatResponse;
+    type Output = ShareGroupHeartbeatResponse;
 
     fn decide(
         self,
@@ -80,11 +80,11 @@ impl ShardOperation<GroupShard> for Heartbeat {
             LEAVE_EPOCH => self.leave(shard, context),
             _ => self.stay(shard, context),
         };
-        let (write, answer) = decided.unwrap_or_else(|refused| {
-            let answer = refusal(refused.code, refused.message);
-            (Write::new(Vec::new()), answer)
+        let (write, response) = decided.unwrap_or_else(|refused| {
+            let response = refusal(refused.code, refused.message);
+            (Write::new(Vec::new()), response)
         });
-        Some(write.answer(ticket, answer))
+        Some(write.respond(ticket, response))
     }
 
     fn refused(self, error: ErrorCode) -> ShareGroupHeartbeatResponse {
@@ -101,8 +101,8 @@ impl Heartbeat {
         let joins = self.request.member_epoch == JOIN_EPOCH;
         let group = shard.share_group_for(&self.request.group_id, joins)?;
         let share = &mut shard.share;
-        let (write, answer) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((write.map_after(After::Share), answer))
+        let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
+        Ok((write.map_after(After::Share), response))
     }
 
     fn leave(
@@ -118,11 +118,11 @@ impl Heartbeat {
         };
         tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
         let write = shard.share.remove(&group, member, context);
-        let answer = ShareGroupHeartbeatResponse {
+        let response = ShareGroupHeartbeatResponse {
             member_id: Some(id.clone()),
             member_epoch: self.request.member_epoch,
             ..Default::default()
         };
-        Ok((write.map_after(After::Share), answer))
+        Ok((write.map_after(After::Share), response))
     }
 }

@@ -2,7 +2,7 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Response, Ticket};
-use milena_protocol::{Answer, Refuse};
+use milena_protocol::{Failable, Refuse};
 
 use super::GroupCoordinator;
 use crate::kind::Refusal;
@@ -26,7 +26,7 @@ pub(super) trait ChangesOffsets: Refuse + 'static {
 pub(super) fn ask<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
 where
     R: ChangesOffsets,
-    R::Response: Answer + Response,
+    R::Response: Failable + Response,
 {
     let refused = match () {
         () if !dispatcher.shared().topics.share_protocol() => Some(ErrorCode::UnsupportedVersion),
@@ -34,7 +34,7 @@ where
         () => None,
     };
     if let Some(error) = refused {
-        return dispatcher.answer(to, request.refusal(error));
+        return dispatcher.respond(to, request.refusal(error));
     }
     let shard = dispatcher.shard_of(request.group_id());
     dispatcher.ask(to, shard, Change(request), now);
@@ -45,9 +45,9 @@ struct Change<R>(R);
 impl<R> ShardOperation<GroupShard> for Change<R>
 where
     R: ChangesOffsets,
-    R::Response: Answer + Send + 'static,
+    R::Response: Failable + Send + 'static,
 {
-    type Answer = R::Response;
+    type Output = R::Response;
 
     fn decide(
         self,

@@ -18,12 +18,12 @@ pub struct StateTaskResults {
 }
 
 impl ShardOperation<GroupShard> for StateTaskResults {
-    type Answer = Result<(), ErrorCode>;
+    type Output = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
-        _: Ticket<Self::Answer>,
+        _: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = shard.share.group_of(self.asked)?.clone();
@@ -36,7 +36,7 @@ impl ShardOperation<GroupShard> for StateTaskResults {
         Some(write.map_after(After::Share))
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

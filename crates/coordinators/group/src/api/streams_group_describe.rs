@@ -15,7 +15,7 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.streams_protocol() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let with_description = self.include_topology_description;
         let describe = |id: Str| {
@@ -27,11 +27,11 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
             (dispatcher.shard_of(&id), Describe { id, kind, find })
         };
         let operations = self.group_ids.into_iter().map(describe).collect();
-        let answer = |groups| StreamsGroupDescribeResponse {
+        let compose = |groups| StreamsGroupDescribeResponse {
             groups,
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.ask_each_large(to, operations, answer, now);
+        dispatcher.ask_each_large(to, operations, compose, now);
     }
 }

@@ -21,11 +21,11 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if !dispatcher.shared().topics.streams_protocol() {
             let refused = self.refusal(ErrorCode::UnsupportedVersion);
-            return dispatcher.answer(to, refused);
+            return dispatcher.respond(to, refused);
         }
         if let Some(why) = what_is_wrong(&self) {
             let code = ErrorCode::InvalidRequest;
-            return dispatcher.answer(to, StreamsHeartbeat::refusal(code, Some(why.into())));
+            return dispatcher.respond(to, StreamsHeartbeat::refusal(code, Some(why.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -103,7 +103,7 @@ struct Heartbeat {
 }
 
 impl ShardOperation<GroupShard> for Heartbeat {
-    type Answer = StreamsHeartbeat;
+    type Output = StreamsHeartbeat;
 
     fn decide(
         self,
@@ -112,11 +112,11 @@ impl ShardOperation<GroupShard> for Heartbeat {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let decided = self.decided(shard, context);
-        let (write, answer) = decided.unwrap_or_else(|refused| {
-            let answer = StreamsHeartbeat::refusal(refused.code, refused.message);
-            (Write::new(Vec::new()), answer)
+        let (write, response) = decided.unwrap_or_else(|refused| {
+            let response = StreamsHeartbeat::refusal(refused.code, refused.message);
+            (Write::new(Vec::new()), response)
         });
-        Some(write.answer(ticket, answer))
+        Some(write.respond(ticket, response))
     }
 
     fn refused(self, error: ErrorCode) -> StreamsHeartbeat {
@@ -134,10 +134,10 @@ impl Heartbeat {
         let joins = request.member_epoch == JOIN_EPOCH;
         let change = shard.streams_group_for(&request.group_id, joins)?;
         let groups = &mut shard.streaming;
-        let (write, answer) = match request.member_epoch {
+        let (write, response) = match request.member_epoch {
             LEAVE_EPOCH | LEAVE_STATIC_EPOCH => groups.leave(&change.group, request, context)?,
             _ => groups.heartbeat(change, context, request, context)?,
         };
-        Ok((whole(write), answer))
+        Ok((whole(write), response))
     }
 }

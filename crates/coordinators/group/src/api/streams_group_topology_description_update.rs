@@ -21,7 +21,7 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.streams_protocol() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::UnsupportedVersion));
+            return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let is_empty = |text: &Str| text.trim().is_empty();
         let wrong = match &self {
@@ -30,14 +30,14 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
             _ => None,
         };
         if let Some(why) = wrong {
-            return dispatcher.answer(to, answer(ErrorCode::InvalidRequest, Some(why.into())));
+            return dispatcher.respond(to, build_response(ErrorCode::InvalidRequest, Some(why.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.ask(to, shard, self, now);
     }
 }
 
-fn answer(
+fn build_response(
     error: ErrorCode,
     message: Option<String>,
 ) -> StreamsGroupTopologyDescriptionUpdateResponse {
@@ -49,22 +49,22 @@ fn answer(
 }
 
 impl ShardOperation<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
-    type Answer = StreamsGroupTopologyDescriptionUpdateResponse;
+    type Output = StreamsGroupTopologyDescriptionUpdateResponse;
 
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<Self::Answer>,
+        ticket: Ticket<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let (records, answer) = match record(shard, &self) {
-            Ok(record) => (vec![record], answer(ErrorCode::None, None)),
-            Err(refused) => (Vec::new(), answer(refused.code, refused.message)),
+        let (records, response) = match record(shard, &self) {
+            Ok(record) => (vec![record], build_response(ErrorCode::None, None)),
+            Err(refused) => (Vec::new(), build_response(refused.code, refused.message)),
         };
-        Some(Write::new(records).answer(ticket, answer))
+        Some(Write::new(records).respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         self.refusal(error)
     }
 }

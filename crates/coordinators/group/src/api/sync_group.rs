@@ -21,10 +21,10 @@ impl Request<GroupShard> for SyncGroupRequest {
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let unnamed = self.protocol_type.is_none() || self.protocol_name.is_none();
         if context.api_version >= PROTOCOL_FROM && unnamed {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
         }
         if self.group_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.ask(to, shard, self, now);
@@ -32,7 +32,7 @@ impl Request<GroupShard> for SyncGroupRequest {
 }
 
 impl ShardOperation<GroupShard> for SyncGroupRequest {
-    type Answer = SyncGroupResponse;
+    type Output = SyncGroupResponse;
 
     fn decide(
         self,
@@ -41,9 +41,9 @@ impl ShardOperation<GroupShard> for SyncGroupRequest {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         if let Some(group) = shard.consumer_group_with_members(&self.group_id) {
-            let answer = shard.sync_consumer(&group, &self, context);
-            let answer = answer.unwrap_or_else(sync_error);
-            return Some(Write::new(Vec::new()).answer(ticket, answer));
+            let response = shard.sync_consumer(&group, &self, context);
+            let response = response.unwrap_or_else(sync_error);
+            return Some(Write::new(Vec::new()).respond(ticket, response));
         }
         if shard.classic_mut(&self.group_id).is_none() {
             context.reply(ticket, self.refusal(ErrorCode::UnknownMemberId));

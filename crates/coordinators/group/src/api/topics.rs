@@ -15,12 +15,12 @@ use crate::context::ShardContext;
 pub struct TopicsDeleted(pub Arc<[DeletedTopic]>);
 
 impl ShardOperation<GroupShard> for TopicsDeleted {
-    type Answer = Result<(), ErrorCode>;
+    type Output = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
-        _: Ticket<Self::Answer>,
+        _: Ticket<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let mut records = shard.offsets.delete_topics(&self.0);
@@ -28,7 +28,7 @@ impl ShardOperation<GroupShard> for TopicsDeleted {
         Some(Write::new(records).divisible())
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }
@@ -42,19 +42,19 @@ pub struct TopicsChanged {
 }
 
 impl ShardOperation<GroupShard> for TopicsChanged {
-    type Answer = Result<(), ErrorCode>;
+    type Output = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut GroupShard,
-        _: Ticket<Self::Answer>,
+        _: Ticket<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         shard.topics_changed(&self.names, self.created);
         None
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

@@ -35,7 +35,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
 
     fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if self.group_id.is_empty() {
-            return dispatcher.answer(to, self.refusal(ErrorCode::InvalidGroupId));
+            return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let producer = Producer {
             id: self.producer_id,
@@ -43,9 +43,9 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
         };
         let (mut request, version) = plain(self, context.api_version);
         let refused = split(&mut request, version, &*dispatcher.shared().topics);
-        let answer = move |answer| response(merge(refused, answer), context.api_version);
+        let to_response = move |result| response(merge(refused, result), context.api_version);
         if request.topics.is_empty() {
-            return dispatcher.answer(to, answer(OffsetCommitResponse::default()));
+            return dispatcher.respond(to, to_response(OffsetCommitResponse::default()));
         }
         let shard = dispatcher.shard_of(&request.group_id);
         let commit = Commit {
@@ -53,7 +53,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
             version,
             producer: Some(producer),
         };
-        dispatcher.ask_then(to, shard, commit, answer, now);
+        dispatcher.ask_then(to, shard, commit, to_response, now);
     }
 }
 

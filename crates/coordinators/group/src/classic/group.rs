@@ -475,7 +475,7 @@ impl ClassicGroup {
         context: &mut ShardContext<'_>,
     ) {
         let again = join_error(member_id.clone(), ErrorCode::RebalanceInProgress);
-        self.answer_join(member_id, context, |_| again);
+        self.respond_to_join(member_id, context, |_| again);
         if let Some(member) = self.members.get_mut(member_id) {
             member.awaiting_join = Some(ticket);
             self.awaiting_join += 1;
@@ -483,16 +483,16 @@ impl ClassicGroup {
     }
 
     /// Completes the member's parked JoinGroup, if any.
-    pub(crate) fn answer_join(
+    pub(crate) fn respond_to_join(
         &mut self,
         member_id: &Str,
         context: &mut ShardContext<'_>,
-        answer: impl FnOnce(&ClassicGroup) -> JoinGroupResponse,
+        build_response: impl FnOnce(&ClassicGroup) -> JoinGroupResponse,
     ) {
         let member = self.members.get_mut(member_id);
         if let Some(ticket) = member.and_then(|member| member.awaiting_join.take()) {
             self.awaiting_join -= 1;
-            context.reply(ticket, answer(self));
+            context.reply(ticket, build_response(self));
         }
     }
 

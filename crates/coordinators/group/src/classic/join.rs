@@ -16,7 +16,7 @@ impl ClassicGroup {
         let request = joining.request;
         let member_id = &request.member_id;
         if !self.accepts(request, joining.config) {
-            self.answer_join(member_id, context, |_| {
+            self.respond_to_join(member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::GroupMaxSizeReached)
             });
             self.remove(member_id);
@@ -115,8 +115,8 @@ impl ClassicGroup {
     }
 
     fn tell(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
-        let answer = self.joined(&joining.request.member_id);
-        context.reply(joining.ticket, answer);
+        let response = self.joined(&joining.request.member_id);
+        context.reply(joining.ticket, response);
         None
     }
 

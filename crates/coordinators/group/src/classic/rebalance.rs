@@ -165,7 +165,7 @@ impl ClassicGroup {
         tracing::debug!(group = %self.id, generation = self.generation, members = self.members.len(), "generation begins");
         let member_ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in member_ids {
-            self.answer_join(&member_id, context, |group| group.joined(&member_id));
+            self.respond_to_join(&member_id, context, |group| group.joined(&member_id));
             self.reschedule_session(&member_id, context);
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.is_new = false;
@@ -192,10 +192,10 @@ impl ClassicGroup {
         }
         reached("a member does not ask for its assignment in time");
         for member_id in std::mem::take(&mut self.pending_sync) {
-            self.answer_join(&member_id, context, |_| {
+            self.respond_to_join(&member_id, context, |_| {
                 join_error(Str::EMPTY, ErrorCode::UnknownMemberId)
             });
-            self.answer_sync(&member_id, context, || sync_error(ErrorCode::UnknownMemberId));
+            self.respond_to_sync(&member_id, context, || sync_error(ErrorCode::UnknownMemberId));
             self.remove(&member_id);
             self.cancel_session(&member_id, context);
         }
@@ -239,8 +239,8 @@ impl ClassicGroup {
     /// Removes a member and fails its parked requests, so that it rejoins if it is still alive.
     pub(crate) fn drop_member(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         let unknown = ErrorCode::UnknownMemberId;
-        self.answer_join(member_id, context, |_| join_error(Str::EMPTY, unknown));
-        self.answer_sync(member_id, context, || sync_error(unknown));
+        self.respond_to_join(member_id, context, |_| join_error(Str::EMPTY, unknown));
+        self.respond_to_sync(member_id, context, || sync_error(unknown));
         self.cancel_session(member_id, context);
         self.remove(member_id);
     }

@@ -87,9 +87,9 @@ impl ClassicGroup {
     /// Fences the client that uses the old id.
     fn fence(&mut self, member_id: &Str, context: &mut ShardContext<'_>) {
         let fenced = ErrorCode::FencedInstanceId;
-        let answer = join_error(member_id.clone(), fenced);
-        self.answer_join(member_id, context, |_| answer);
-        self.answer_sync(member_id, context, || sync_error(fenced));
+        let response = join_error(member_id.clone(), fenced);
+        self.respond_to_join(member_id, context, |_| response);
+        self.respond_to_sync(member_id, context, || sync_error(fenced));
         self.cancel_session(member_id, context);
     }
 
@@ -106,14 +106,14 @@ impl ClassicGroup {
         }
         match result {
             Ok(()) => {
-                let answer = |group: &ClassicGroup| group.replaced_answer(&change);
-                self.answer_join(&change.new_member, context, answer);
+                let build_response = |group: &ClassicGroup| group.replacement_response(&change);
+                self.respond_to_join(&change.new_member, context, build_response);
             }
             Err(error) => self.undo_static_replacement(change, error, context),
         }
     }
 
-    fn replaced_answer(&self, change: &StaticReplaced) -> JoinGroupResponse {
+    fn replacement_response(&self, change: &StaticReplaced) -> JoinGroupResponse {
         let joined = self.joined(&change.new_member);
         if change.api_version >= SKIP_ASSIGNMENT_FROM {
             return JoinGroupResponse {
@@ -144,14 +144,14 @@ impl ClassicGroup {
             return;
         };
         if waits == Some(change.ticket) {
-            let answer = |group: &ClassicGroup| JoinGroupResponse {
+            let build_response = |group: &ClassicGroup| JoinGroupResponse {
                 error_code: append_error(error).code(),
                 member_id: Str::EMPTY,
                 leader: change.old_leader.clone().unwrap_or_default(),
                 members: Vec::new(),
                 ..group.joined(&change.new_member)
             };
-            self.answer_join(&change.new_member, context, answer);
+            self.respond_to_join(&change.new_member, context, build_response);
         }
         self.fence(&change.new_member, context);
         self.replace_member_id(&change.instance_id, &change.new_member, &change.old_member);
@@ -168,24 +168,24 @@ impl ClassicGroup {
     /// Completes the parked requests of all members.
     pub(crate) fn reject_parked(&mut self, error: ErrorCode, context: &mut ShardContext<'_>) {
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
-            let answer = join_error(member_id.clone(), error);
-            self.answer_join(&member_id, context, |_| answer);
-            self.answer_sync(&member_id, context, || sync_error(error));
+            let response = join_error(member_id.clone(), error);
+            self.respond_to_join(&member_id, context, |_| response);
+            self.respond_to_sync(&member_id, context, || sync_error(error));
         }
     }
 
     /// Completes the member's parked SyncGroup, if any.
-    pub(crate) fn answer_sync(
+    pub(crate) fn respond_to_sync(
         &mut self,
         member_id: &Str,
         context: &mut ShardContext<'_>,
-        answer: impl FnOnce() -> milena_protocol::SyncGroupResponse,
+        build_response: impl FnOnce() -> milena_protocol::SyncGroupResponse,
     ) -> bool {
         let member = self.members.get_mut(member_id);
         let Some(ticket) = member.and_then(|member| member.awaiting_sync.take()) else {
             return false;
         };
-        context.reply(ticket, answer());
+        context.reply(ticket, build_response());
         true
     }
 }

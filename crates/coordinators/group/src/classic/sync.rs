@@ -27,8 +27,8 @@ impl ClassicGroup {
         self.synced(&request.member_id, context);
         match self.state {
             ClassicState::Stable => {
-                let answer = self.assignment_of(&request.member_id);
-                context.reply(ticket, answer);
+                let response = self.assignment_of(&request.member_id);
+                context.reply(ticket, response);
                 None
             }
             _ => self.await_assignment(ticket, &request, context),
@@ -73,7 +73,7 @@ impl ClassicGroup {
     ) -> Option<Write> {
         let member_id = &request.member_id;
         // The member has resent SyncGroup on a new connection, so the earlier request is completed.
-        self.answer_sync(member_id, context, || {
+        self.respond_to_sync(member_id, context, || {
             sync_error(ErrorCode::RebalanceInProgress)
         });
         self.members.get_mut(member_id)?.awaiting_sync = Some(ticket);
@@ -115,8 +115,8 @@ impl ClassicGroup {
             member.assignment = assignment.get(&member.id).cloned().unwrap_or_default();
         }
         for member_id in self.member_ids().cloned().collect::<Vec<_>>() {
-            let answer = self.assignment_of(&member_id);
-            if self.answer_sync(&member_id, context, || answer) {
+            let response = self.assignment_of(&member_id);
+            if self.respond_to_sync(&member_id, context, || response) {
                 // Session timeouts were ignored while the member waited.
                 self.reschedule_session(&member_id, context);
             }
@@ -155,7 +155,7 @@ impl ClassicGroup {
             if let Some(member) = self.members.get_mut(&member_id) {
                 member.assignment = Bytes::new();
             }
-            if self.answer_sync(&member_id, context, || sync_error(error)) {
+            if self.respond_to_sync(&member_id, context, || sync_error(error)) {
                 self.reschedule_session(&member_id, context);
             }
         }

@@ -94,7 +94,7 @@ impl ConsumerGroups {
     }
 
     /// Builds the heartbeat response. It includes the assignment if that changed or if the request was a full one.
-    pub(crate) fn heartbeat_answer(
+    pub(crate) fn heartbeat_response(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
         old: &ConsumerMember,

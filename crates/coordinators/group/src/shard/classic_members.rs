@@ -123,7 +123,7 @@ impl GroupShard {
                 rebalances: stale,
             };
             let write = self.downgrade(&downgrade, change.records, context)?;
-            return Ok(write.answer(joining.ticket, joined(&new)));
+            return Ok(write.respond(joining.ticket, joined(&new)));
         }
         let new = self.consumer.advance(&mut change, &changed, &noted, context)?;
         context.cancel(&Timer::ClassicJoin(group.id.clone(), new.id.clone()));
@@ -132,7 +132,7 @@ impl GroupShard {
         context.schedule(sync, after_ms(context.now, joining.rebalance_timeout_ms()));
         let write = self.consumer.write_of(change, joining.context);
         let write = write.map_after(After::Consumer);
-        Ok(write.answer(joining.ticket, joined(&new)))
+        Ok(write.respond(joining.ticket, joined(&new)))
     }
 
     /// Returns the SyncGroup response or an error.

@@ -333,7 +333,7 @@ impl GroupShard {
             .values()
             .find(|member| member.awaiting_join == Some(ticket));
         if let Some(member_id) = waits.map(|member| member.id.clone()) {
-            group.answer_join(&member_id, context, |_| join_error(Str::EMPTY, code));
+            group.respond_to_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
         if error == ErrorCode::RequestTimedOut {
             // The record is in the log, and may yet be committed.
@@ -341,7 +341,7 @@ impl GroupShard {
         }
         reached("a new group can't be recorded");
         for member_id in group.member_ids().cloned().collect::<Vec<_>>() {
-            group.answer_join(&member_id, context, |_| join_error(Str::EMPTY, code));
+            group.respond_to_join(&member_id, context, |_| join_error(Str::EMPTY, code));
         }
         context.cancel(&Timer::Join(id.clone()));
         self.remove_group(id);

@@ -63,7 +63,7 @@ impl ShareGroups {
             || old.assigned.partitions != new.assigned.partitions;
         let interval_ms = settings.heartbeat_interval_ms;
         let write = self.write(group, epoch, &subscriptions, records);
-        let answer = ShareGroupHeartbeatResponse {
+        let response = ShareGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch(),
             heartbeat_interval_ms: if new.epoch() < epoch || self.is_initializing(&group.id) {
@@ -74,7 +74,7 @@ impl ShareGroups {
             assignment: tell.then(|| to_heartbeat(&new.assigned.partitions)),
             ..Default::default()
         };
-        Ok((write, answer))
+        Ok((write, response))
     }
 
     /// Removes a member and bumps the group epoch, so that its partitions are reassigned.

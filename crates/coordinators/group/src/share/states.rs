@@ -14,7 +14,7 @@ use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
 };
 use milena_protocol::{
-    AlterShareGroupOffsetsResponse, Answer, DeleteShareGroupOffsetsResponse, Str,
+    AlterShareGroupOffsetsResponse, Failable, DeleteShareGroupOffsetsResponse, Str,
 };
 
 use crate::kind::GroupKind;
@@ -204,8 +204,8 @@ impl ShareGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let waiting = self.waiting.remove(&told.asked.number)?;
-        if let Then::Described(ticket, answer) = waiting.then {
-            context.reply(ticket, described(answer, told));
+        if let Then::Described(ticket, response) = waiting.then {
+            context.reply(ticket, described(response, told));
             return None;
         }
         let Some(group) = group else {
@@ -224,8 +224,8 @@ impl ShareGroups {
                     group.topics_record(settled(group, told, true)),
                 ]))
             }
-            Then::Altered(ticket, mut answer) => {
-                for topic in &mut answer.responses {
+            Then::Altered(ticket, mut response) => {
+                for topic in &mut response.responses {
                     for partition in &mut topic.partitions {
                         let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
                         if let Some(Err(error)) = told.results.get(&of) {
@@ -238,10 +238,10 @@ impl ShareGroups {
                     }
                 }
                 let record = group.topics_record(settled(group, told, false));
-                Some(Write::new(vec![record]).answer(ticket, answer))
+                Some(Write::new(vec![record]).respond(ticket, response))
             }
-            Then::OffsetsDeleted(ticket, answer) => {
-                Some(offsets_deleted(group, told, answer, ticket))
+            Then::OffsetsDeleted(ticket, response) => {
+                Some(offsets_deleted(group, told, response, ticket))
             }
             Then::GroupDeleted(ticket, _) => Some(group_deleted(group, told, ticket)),
             Then::Described(..) => unreachable!("it needs no group"),
@@ -260,10 +260,10 @@ impl ShareGroups {
         &mut self,
         group: &Str,
         ticket: Ticket<DescribeShareGroupOffsetsResponseGroup>,
-        answer: DescribeShareGroupOffsetsResponseGroup,
+        response: DescribeShareGroupOffsetsResponseGroup,
         context: &mut ShardContext<'_>,
     ) {
-        let known = answer
+        let known = response
             .topics
             .iter()
             .filter(|topic| !topic.topic_id.is_zero());
@@ -276,9 +276,9 @@ impl ShareGroups {
         });
         let partitions: Vec<_> = partitions.collect();
         if partitions.is_empty() {
-            return context.reply(ticket, answer);
+            return context.reply(ticket, response);
         }
-        let number = self.wait(group, partitions, Then::Described(ticket, answer));
+        let number = self.wait(group, partitions, Then::Described(ticket, response));
         self.after(After(number), Ok(()), context);
     }
 }
@@ -287,16 +287,16 @@ impl Then {
     fn fail(self, error: ErrorCode, context: &mut ShardContext<'_>) {
         match self {
             Then::Initialized => {}
-            Then::Altered(ticket, answer) => context.reply(ticket, answer.failed(error)),
-            Then::OffsetsDeleted(ticket, answer) => context.reply(ticket, answer.failed(error)),
+            Then::Altered(ticket, response) => context.reply(ticket, response.failed(error)),
+            Then::OffsetsDeleted(ticket, response) => context.reply(ticket, response.failed(error)),
             Then::GroupDeleted(ticket, group_id) => {
-                let answer = DeletableGroupResult {
+                let response = DeletableGroupResult {
                     group_id,
                     ..Default::default()
                 };
-                context.reply(ticket, answer.failed(error));
+                context.reply(ticket, response.failed(error));
             }
-            Then::Described(ticket, answer) => context.reply(ticket, answer.failed(error)),
+            Then::Described(ticket, response) => context.reply(ticket, response.failed(error)),
         }
     }
 }
@@ -363,7 +363,7 @@ fn deletion_error(
 fn offsets_deleted(
     group: &ShareGroup,
     told: &StateResults,
-    mut answer: DeleteShareGroupOffsetsResponse,
+    mut response: DeleteShareGroupOffsetsResponse,
     ticket: Ticket<DeleteShareGroupOffsetsResponse>,
 ) -> Write {
     let mut topics = ShareTopics::clone(&group.topics);
@@ -375,14 +375,14 @@ fn offsets_deleted(
         if error.is_none() {
             topics.deleting.remove(&topic_id);
         }
-        answer.responses.push(DeleteShareGroupOffsetsResponseTopic {
+        response.responses.push(DeleteShareGroupOffsetsResponseTopic {
             topic_name: name.unwrap_or_default(),
             topic_id,
             error_code: error.code(),
             error_message: None,
         });
     }
-    Write::new(vec![group.topics_record(topics)]).answer(ticket, answer)
+    Write::new(vec![group.topics_record(topics)]).respond(ticket, response)
 }
 
 fn group_deleted(
@@ -398,19 +398,19 @@ fn group_deleted(
     if error.is_none() {
         group.tombstones(&group.id, &mut records);
     }
-    let answer = DeletableGroupResult {
+    let response = DeletableGroupResult {
         group_id: group.id.clone(),
         error_code: error.code(),
         ..Default::default()
     };
-    Write::new(records).answer(ticket, answer)
+    Write::new(records).respond(ticket, response)
 }
 
 fn described(
-    mut answer: DescribeShareGroupOffsetsResponseGroup,
+    mut response: DescribeShareGroupOffsetsResponseGroup,
     told: &StateResults,
 ) -> DescribeShareGroupOffsetsResponseGroup {
-    for topic in &mut answer.topics {
+    for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
             if let Some(result) = told.results.get(&of) {
@@ -418,7 +418,7 @@ fn described(
             }
         }
     }
-    answer
+    response
 }
 
 /// A partition that does not exist is reported as unread.

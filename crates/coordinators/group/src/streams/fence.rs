@@ -33,7 +33,7 @@ impl StreamsGroups {
         if request.shutdown_application && soft.stopped_by.is_none() {
             soft.stopped_by = Some(member.id.clone());
         }
-        let answer = StreamsHeartbeat {
+        let response = StreamsHeartbeat {
             response: StreamsGroupHeartbeatResponse {
                 member_id: member.id.clone(),
                 member_epoch: request.member_epoch,
@@ -47,10 +47,10 @@ impl StreamsGroups {
         if for_a_while {
             let away = member.away().to_current();
             let record = group.record(StreamsRecord::Current(member.id, Some(away)));
-            return Ok((Write::new(vec![record]), answer));
+            return Ok((Write::new(vec![record]), response));
         }
         tracing::debug!(group = %group.id, member = %member.id, "member leaves the streams group");
-        Ok((self.remove(group, &member.id, context), answer))
+        Ok((self.remove(group, &member.id, context), response))
     }
 
     /// Removes a member and bumps the group epoch, so that its tasks are reassigned.

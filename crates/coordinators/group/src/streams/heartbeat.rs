@@ -10,7 +10,7 @@ use milena_protocol::streams_group_heartbeat_request::{TaskIds, TaskOffset};
 use milena_protocol::streams_group_heartbeat_response::{Status, TaskIds as Given};
 use milena_protocol::streams_group_metadata_value::LastAssignmentConfig;
 use milena_protocol::{
-    Answer, EncodeError, Message, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
+    Failable, EncodeError, Message, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
     Writer,
 };
 
@@ -37,7 +37,7 @@ pub struct StreamsHeartbeat {
     pub missing: Vec<CreatableTopic>,
 }
 
-impl Answer for StreamsHeartbeat {
+impl Failable for StreamsHeartbeat {
     fn failed(self, error: ErrorCode) -> StreamsHeartbeat {
         StreamsHeartbeat::refusal(error, None)
     }
@@ -122,8 +122,8 @@ impl StreamsGroups {
         beat.reconcile(target_epoch, &target, context)?;
         let timer = Timer::Session(beat.change.group.id.clone(), beat.new.id.clone());
         context.schedule(timer, after_ms(context.now, beat.settings.session_timeout_ms));
-        let answer = self.answer(&mut beat, &topology, &configured, context);
-        Ok((Write::new(beat.change.records), answer))
+        let response = self.build_response(&mut beat, &topology, &configured, context);
+        Ok((Write::new(beat.change.records), response))
     }
 
     fn check_room(
@@ -292,7 +292,7 @@ impl StreamsGroups {
     }
 
     /// The response includes tasks if they changed or if the member is joining.
-    fn answer(
+    fn build_response(
         &mut self,
         beat: &mut Beat<'_>,
         topology: &Topology,

@@ -40,7 +40,7 @@ const STRING_BYTES_MAX: usize = 32_767;
 
 #[test]
 fn random_requests_get_a_response_in_their_version() {
-    let mut answers = 0;
+    let mut responses = 0;
     for_each_seed(40, |seed| {
         let mut prng = Prng::new(seed);
         let config = GroupConfig {
@@ -72,17 +72,17 @@ fn random_requests_get_a_response_in_their_version() {
                 }));
             }
             nonsense.learn(&seen);
-            answers += encode_answers(version, seen);
+            responses += encode_responses(version, seen);
             let passed = world.pass(nonsense.prng.below(2_000));
             nonsense.learn(&passed);
         }
     });
-    assert!(answers > 1000);
+    assert!(responses > 1000);
 }
 
 /// Checks that each immediate response can be encoded in the request's version.
-fn encode_answers(version: i16, seen: Vec<Seen>) -> usize {
-    let mut answers = 0;
+fn encode_responses(version: i16, seen: Vec<Seen>) -> usize {
+    let mut responses = 0;
     let last = seen.into_iter().rev().find_map(|seen| match seen {
         Seen::Reply(_, response) => Some(response),
         _ => None,
@@ -112,9 +112,9 @@ fn encode_answers(version: i16, seen: Vec<Seen>) -> usize {
             GroupResponse::StreamsGroupTopologyDescriptionUpdate(r) => r.to_bytes(version),
         };
         bytes.expect("an answer can be encoded");
-        answers += 1;
+        responses += 1;
     }
-    answers
+    responses
 }
 
 struct Nonsense<'a> {

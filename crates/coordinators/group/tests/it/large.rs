@@ -54,11 +54,11 @@ impl Large {
         for seen in seen {
             match seen {
                 Seen::Appended(_) => self.records += 1,
-                Seen::Reply(_, GroupResponse::ConsumerGroupHeartbeat(answer)) => {
-                    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+                Seen::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response)) => {
+                    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
                     let member = self.members.get_mut(id).expect("it is there");
-                    member.epoch = answer.member_epoch;
-                    if let Some(assignment) = answer.assignment {
+                    member.epoch = response.member_epoch;
+                    if let Some(assignment) = response.assignment {
                         let topics = assignment.topic_partitions.into_iter();
                         member.owned = topics.map(|t| (t.topic_id, t.partitions)).collect();
                     }

@@ -223,15 +223,15 @@ impl Mixed {
             };
             let client = self.clients.get_mut(&at).expect("the living wait");
             match response {
-                GroupResponse::JoinGroup(answer) => joined(client, answer),
-                GroupResponse::SyncGroup(answer) => synced(client, &answer),
-                GroupResponse::Heartbeat(answer) => {
-                    client.next = match answer.error_code {
+                GroupResponse::JoinGroup(response) => joined(client, response),
+                GroupResponse::SyncGroup(response) => synced(client, &response),
+                GroupResponse::Heartbeat(response) => {
+                    client.next = match response.error_code {
                         0 => Next::Beat,
                         code => refused(client, code),
                     };
                 }
-                GroupResponse::ConsumerGroupHeartbeat(answer) => heartbeat_answered(client, answer),
+                GroupResponse::ConsumerGroupHeartbeat(response) => on_heartbeat(client, response),
                 other => panic!("unexpected output: {other:?}"),
             }
         }
@@ -351,41 +351,41 @@ fn beat(client: &Client) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-fn joined(client: &mut Client, answer: JoinGroupResponse) {
-    if answer.error_code != 0 {
-        if !answer.member_id.is_empty() {
-            client.id = answer.member_id;
+fn joined(client: &mut Client, response: JoinGroupResponse) {
+    if response.error_code != 0 {
+        if !response.member_id.is_empty() {
+            client.id = response.member_id;
         }
-        client.next = refused(client, answer.error_code);
+        client.next = refused(client, response.error_code);
         return;
     }
-    client.id = answer.member_id;
-    client.generation = answer.generation_id;
-    client.members = answer.members.into_iter().map(|m| m.member_id).collect();
+    client.id = response.member_id;
+    client.generation = response.generation_id;
+    client.members = response.members.into_iter().map(|m| m.member_id).collect();
     client.next = Next::Sync;
 }
 
-fn synced(client: &mut Client, answer: &SyncGroupResponse) {
-    if answer.error_code != 0 {
-        client.next = refused(client, answer.error_code);
+fn synced(client: &mut Client, response: &SyncGroupResponse) {
+    if response.error_code != 0 {
+        client.next = refused(client, response.error_code);
         return;
     }
-    let read = decode_versioned::<ConsumerProtocolAssignment>(&answer.assignment);
+    let read = decode_versioned::<ConsumerProtocolAssignment>(&response.assignment);
     let (assignment, _) = read.expect("an assignment");
     let topics = assignment.assigned_partitions.into_iter();
     client.owned = topics.flat_map(|topic| topic.partitions).collect();
     client.next = Next::Beat;
 }
 
-fn heartbeat_answered(client: &mut Client, answer: ConsumerGroupHeartbeatResponse) {
-    if answer.error_code != 0 {
+fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
+    if response.error_code != 0 {
         client.owned.clear();
         client.generation = 0;
         client.next = Next::Join;
         return;
     }
-    client.generation = answer.member_epoch;
-    if let Some(assignment) = answer.assignment {
+    client.generation = response.member_epoch;
+    if let Some(assignment) = response.assignment {
         let topics = assignment.topic_partitions.into_iter();
         client.owned = topics.flat_map(|topic| topic.partitions).collect();
     }

@@ -411,7 +411,7 @@ impl Run {
                     unreachable!("the model uses no transactions")
                 }
                 Seen::Loading(_) => {}
-                Seen::Reply(token, response) => self.answered(token, response),
+                Seen::Reply(token, response) => self.on_response(token, response),
             }
         }
     }
@@ -435,7 +435,7 @@ impl Run {
         }
     }
 
-    fn answered(&mut self, token: Token, response: GroupResponse) {
+    fn on_response(&mut self, token: Token, response: GroupResponse) {
         match response {
             GroupResponse::OffsetCommit(response) => {
                 let value = self.commits.remove(&token).expect("answered once");

@@ -55,7 +55,7 @@ impl Player {
             "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
             "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
             "store" => match self.asked.take() {
-                Some(asked) => world.states_told(answer(&c, &asked)),
+                Some(asked) => world.states_told(task_results(&c, &asked)),
                 None => return "it was asked nothing".into(),
             },
             _ => world.request(1, "c", request(&c)).1,
@@ -95,7 +95,7 @@ fn topic(id: Uuid) -> u8 {
 }
 
 /// With `fail=1-0`, that partition times out.
-fn answer(c: &Command, asked: &StateTask) -> StateTaskResults {
+fn task_results(c: &Command, asked: &StateTask) -> StateTaskResults {
     let failed: String = c.find("fail").unwrap_or_default();
     let result = |(of, wish): &(TopicIdPartition, StateOperation)| {
         let look = ShareProgress {

@@ -305,9 +305,9 @@ impl World {
         let data = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Answer { to, answer } => seen.push(Seen::Reply(to, answer.into())),
-                Effect::LargeAnswer { to, answer } => {
-                    seen.push(Seen::Reply(to, answer.make().into()));
+                Effect::Respond { to, response } => seen.push(Seen::Reply(to, response.into())),
+                Effect::LargeResponse { to, response } => {
+                    seen.push(Seen::Reply(to, response.make().into()));
                 }
                 Effect::TransactionEnded { to, error } => {
                     seen.push(Seen::TransactionEnded(to, error));

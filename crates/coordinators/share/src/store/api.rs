@@ -4,7 +4,7 @@ use std::fmt;
 
 use milena_base::{ErrorCode, Now, Uuid};
 use milena_coordinator::{Dispatcher, ShardOperation, Ticket};
-use milena_protocol::{Answer, Request, Str};
+use milena_protocol::{Failable, Request, Str};
 
 use super::record::ShareRecord;
 use super::shard::ShareShard;
@@ -19,7 +19,7 @@ pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<Sh
     /// The request's entry for one partition.
     type PartitionData: Clone + fmt::Debug + Send + 'static;
     /// The response's entry for one partition.
-    type PartitionResult: Answer + Send + 'static;
+    type PartitionResult: Failable + Send + 'static;
 
     /// Builds a request for one share partition. The partition index in `data` is overwritten.
     fn of_one(of: &SharePartition, data: Self::PartitionData) -> Self;
@@ -61,7 +61,7 @@ struct Ask<R: Decides> {
 }
 
 impl<R: Decides> ShardOperation<ShareShard> for Ask<R> {
-    type Answer = R::PartitionResult;
+    type Output = R::PartitionResult;
 
     /// A read also waits until everything that it saw is committed.
     fn decide(
@@ -76,7 +76,7 @@ impl<R: Decides> ShardOperation<ShareShard> for Ask<R> {
             Err(refused) => (R::refusal(self.of.partition, refused), None),
         };
         let records = record.into_iter().collect();
-        Some(Write::new(records).answer(ticket, result))
+        Some(Write::new(records).respond(ticket, result))
     }
 
     fn refused(self, error: ErrorCode) -> R::PartitionResult {
@@ -88,7 +88,7 @@ impl<R: Decides> ShardOperation<ShareShard> for Ask<R> {
 pub(super) fn ask<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareShard, To>, to: To, now: Now) {
     let (group, topics) = request.parts();
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
-        return dispatcher.answer(to, R::response(Vec::new()));
+        return dispatcher.respond(to, R::response(Vec::new()));
     }
     let counts: Vec<_> = topics.iter().map(|(id, all)| (*id, all.len())).collect();
     let mut operations = Vec::new();
@@ -100,7 +100,7 @@ pub(super) fn ask<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareS
         }
     }
     if operations.is_empty() {
-        return dispatcher.answer(to, R::response(Vec::new()));
+        return dispatcher.respond(to, R::response(Vec::new()));
     }
     let compose = move |result: Vec<R::PartitionResult>| {
         let mut result = result.into_iter();

@@ -297,18 +297,18 @@ impl Shard for ShareShard {
 pub struct TopicGone(pub Arc<BTreeSet<Uuid>>);
 
 impl ShardOperation<ShareShard> for TopicGone {
-    type Answer = Result<(), ErrorCode>;
+    type Output = Result<(), ErrorCode>;
 
     fn decide(
         self,
         shard: &mut ShareShard,
-        _: Ticket<Self::Answer>,
+        _: Ticket<Self::Output>,
         _: &mut ShardContext<'_>,
     ) -> Option<Write> {
         shard.tombstones(|of| self.0.contains(&of.topic_id))
     }
 
-    fn refused(self, error: ErrorCode) -> Self::Answer {
+    fn refused(self, error: ErrorCode) -> Self::Output {
         Err(error)
     }
 }

@@ -218,12 +218,12 @@ impl World {
         };
         let name = Str::from(MEMBERS[member]);
         let now = self.now();
-        let answer = self
+        let result = self
             .deliveries
             .acknowledge(&name, &[said], &self.rules, now);
-        assert_eq!(answer.is_ok(), holds || is_past, "{offset}: {answer:?}");
+        assert_eq!(result.is_ok(), holds || is_past, "{offset}: {result:?}");
         let story = self.stories.get_mut(&offset).expect("there");
-        let Some(write) = answer.ok().filter(|_| holds) else {
+        let Some(write) = result.ok().filter(|_| holds) else {
             story.held = None;
             return;
         };
@@ -249,10 +249,10 @@ impl World {
         let now = self.now();
         self.deliveries
             .written(write.number, told, &self.rules, now);
-        let answered = self
+        let completed = self
             .waiting
             .extract_if(.., |(number, _)| *number == write.number);
-        for (_, offset) in answered.collect::<Vec<_>>() {
+        for (_, offset) in completed.collect::<Vec<_>>() {
             let story = self.stories.get_mut(&offset).expect("there");
             story.is_final |= told;
             // Its accept failed: it may come again, unless the store has it all the same.
@@ -492,8 +492,8 @@ fn say_of_all(
         types: std::slice::from_ref(&what),
     });
     let said: Vec<_> = said.collect();
-    let answer = deliveries.acknowledge(&member, &said, rules, now);
-    answer.expect("it has them");
+    let result = deliveries.acknowledge(&member, &said, rules, now);
+    result.expect("it has them");
 }
 
 #[test]
@@ -581,8 +581,8 @@ fn a_million_locked_records_are_small() {
                 last: offset,
                 types: &[acknowledge_type::ACCEPT],
             };
-            let answer = deliveries.acknowledge(&member, &[said], &rules, Now::default());
-            answer.expect("it has it");
+            let result = deliveries.acknowledge(&member, &[said], &rules, Now::default());
+            result.expect("it has it");
         }
         let write = deliveries.next_write(Now::default()).expect("accepted");
         deliveries.written(write.number, true, &rules, Now::default());

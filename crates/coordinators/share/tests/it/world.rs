@@ -143,7 +143,7 @@ impl World {
         while let Some(effect) = self.coordinator.poll() {
             match effect {
                 Effect::Task(prune) => seen.push(Seen::Prune(prune)),
-                Effect::Answer { answer, .. } => seen.push(Seen::Reply(answer.into())),
+                Effect::Respond { response: result, .. } => seen.push(Seen::Reply(result.into())),
                 Effect::Load { .. } => {}
                 Effect::Append {
                     shard,

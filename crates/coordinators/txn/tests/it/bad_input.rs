@@ -37,7 +37,7 @@ struct Run {
     epochs: BTreeMap<i64, i16>,
     /// The outcome of each KIP-890 transaction, by transactional id, producer id and marker epoch.
     outcomes: BTreeMap<(Str, i64, i16), bool>,
-    answers: usize,
+    responses: usize,
     ends: usize,
 }
 
@@ -58,7 +58,7 @@ impl Run {
             waiting: BTreeMap::new(),
             epochs: BTreeMap::new(),
             outcomes: BTreeMap::new(),
-            answers: 0,
+            responses: 0,
             ends: 0,
         }
     }
@@ -265,7 +265,7 @@ impl Run {
                 Seen::Reply(token, response) => {
                     let version = self.waiting.remove(&token);
                     encode(&response, version.expect("one answer to each request"));
-                    self.answers += 1;
+                    self.responses += 1;
                 }
                 Seen::Markers(markers) => self.check_markers(&markers),
                 Seen::Appended(record) => self.check_record(record),
@@ -372,20 +372,20 @@ fn encode(response: &TxnResponse, version: i16) {
 
 #[test]
 fn random_scenarios_preserve_the_invariants() {
-    let (mut answers, mut ends) = (0, 0);
+    let (mut responses, mut ends) = (0, 0);
     for_each_seed(60, |seed| {
         let mut run = Run::new(seed);
         for _ in 0..400 {
             run.step();
         }
         run.heal();
-        answers += run.answers;
+        responses += run.responses;
         ends += run.ends;
     });
-    println!("transactions: 60 seeds, {answers} answers, {ends} ends");
+    println!("transactions: 60 seeds, {responses} answers, {ends} ends");
     assert!(
-        answers > 10_000 && ends > 500,
-        "{answers} answers, {ends} ends"
+        responses > 10_000 && ends > 500,
+        "{responses} answers, {ends} ends"
     );
 }
 

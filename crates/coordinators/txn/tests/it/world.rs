@@ -208,10 +208,10 @@ impl World {
                     self.due.push(markers.clone());
                     seen.push(Seen::Markers(markers));
                 }
-                Effect::Answer { to, answer } => {
-                    seen.push(Seen::Reply(to, Box::new(answer.into())));
+                Effect::Respond { to, response } => {
+                    seen.push(Seen::Reply(to, Box::new(response.into())));
                 }
-                Effect::LargeAnswer { .. } => unreachable!("it asks for none"),
+                Effect::LargeResponse { .. } => unreachable!("it asks for none"),
                 Effect::Load { shard, .. } => seen.push(Seen::Loading(shard)),
                 Effect::Append {
                     shard,

@@ -51,7 +51,7 @@ impl Machine {
         }
     }
 
-    fn answer(&mut self, line: &str) -> String {
+    fn execute(&mut self, line: &str) -> String {
         let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
         match verb {
             "node" => {
@@ -201,17 +201,17 @@ fn line(entry: &ConfigEntry) -> String {
 #[test]
 fn topics() {
     let mut machine = Machine::new("");
-    check("topics.txt", |line| machine.answer(line));
+    check("topics.txt", |line| machine.execute(line));
 }
 
 #[test]
 fn brokers() {
     let mut machine = Machine::new("");
-    check("brokers.txt", |line| machine.answer(line));
+    check("brokers.txt", |line| machine.execute(line));
 }
 
 #[test]
 fn groups_and_client_metrics() {
     let mut machine = Machine::new("");
-    check("groups.txt", |line| machine.answer(line));
+    check("groups.txt", |line| machine.execute(line));
 }

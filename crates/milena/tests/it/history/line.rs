@@ -46,12 +46,12 @@ impl<'a> Line<'a> {
             };
             self.wires.insert(to.clone(), wire.within(TIMEOUT));
         }
-        let answer = self.wires.get_mut(to)?.try_call(request, version);
-        if answer.is_none() {
+        let response = self.wires.get_mut(to)?.try_call(request, version);
+        if response.is_none() {
             self.world.lost.fetch_add(1, Ordering::Relaxed);
             self.forget(to);
         }
-        answer
+        response
     }
 
     /// Forces a new lookup before the next request.
@@ -73,8 +73,8 @@ impl<'a> Line<'a> {
                     coordinator_keys: vec![Str::copy(name)],
                     ..Default::default()
                 };
-                let answer = client.ask(&find, 4)?;
-                let found = answer.coordinators.first().filter(|c| c.error_code == 0)?;
+                let response = client.ask(&find, 4)?;
+                let found = response.coordinators.first().filter(|c| c.error_code == 0)?;
                 Wire::try_connect(&format!("{}:{}", found.host, found.port))
             }
         }
@@ -91,9 +91,9 @@ impl<'a> Line<'a> {
         let deadline = Instant::now() + IN_TIME;
         let mut last = "none".to_owned();
         loop {
-            if let Some(answer) = self.call(to, request, version) {
-                last = format!("{answer:?}");
-                if let Some(accepted) = accept(answer) {
+            if let Some(response) = self.call(to, request, version) {
+                last = format!("{response:?}");
+                if let Some(accepted) = accept(response) {
                     return accepted;
                 }
                 self.forget(to);

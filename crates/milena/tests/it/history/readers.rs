@@ -62,8 +62,8 @@ pub fn stable_ends(world: &World) -> Vec<i64> {
             }],
             ..Default::default()
         };
-        line.insist(&To::Leader(partition), &request, 8, |answer| {
-            let found = &answer.topics[0].partitions[0];
+        line.insist(&To::Leader(partition), &request, 8, |response| {
+            let found = &response.topics[0].partitions[0];
             (found.error_code == 0).then_some(found.offset)
         })
     };
@@ -97,8 +97,8 @@ impl Positions {
     pub fn poll(&mut self, line: &mut Line<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
         let polled = partitions.iter().filter_map(|partition| {
             let to = To::Leader(*partition);
-            let answer = line.call(&to, &self.fetch(world, *partition), 17)?;
-            let data = answer.responses.first()?.partitions.first()?;
+            let response = line.call(&to, &self.fetch(world, *partition), 17)?;
+            let data = response.responses.first()?.partitions.first()?;
             let step = self.take(data);
             if step.is_none() {
                 line.forget(&to);

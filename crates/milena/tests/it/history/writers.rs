@@ -116,10 +116,10 @@ impl<'a> Producer<'a> {
             ..Default::default()
         };
         let to = self.coordinator();
-        (self.id, self.epoch) = self.line.insist(&to, &request, 5, |answer| {
-            let code = answer.error_code;
+        (self.id, self.epoch) = self.line.insist(&to, &request, 5, |response| {
+            let code = response.error_code;
             assert!(code == 0 || is_temporary(code), "init: error {code}");
-            (code == 0).then_some((answer.producer_id, answer.producer_epoch))
+            (code == 0).then_some((response.producer_id, response.producer_epoch))
         });
         self.sequences.clear();
         self.is_abandoned = false;
@@ -130,8 +130,8 @@ impl<'a> Producer<'a> {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let request = self.produce(partition, self.batch(sequence, values));
         let (to, version) = (To::Leader(partition), self.versions.0);
-        let (code, base) = self.line.insist(&to, &request, version, |answer| {
-            let partition = &answer.responses[0].partition_responses[0];
+        let (code, base) = self.line.insist(&to, &request, version, |response| {
+            let partition = &response.responses[0].partition_responses[0];
             let code = partition.error_code;
             (!is_temporary(code)).then_some((code, partition.base_offset))
         });
@@ -204,8 +204,8 @@ impl<'a> Producer<'a> {
             ..Default::default()
         };
         self.line
-            .insist(&self.coordinator(), &request, 3, |answer| {
-                let topics = answer.results_by_topic_v3_and_below;
+            .insist(&self.coordinator(), &request, 3, |response| {
+                let topics = response.results_by_topic_v3_and_below;
                 let code = topics[0].results_by_partition[0].partition_error_code;
                 assert!(code == 0 || is_temporary(code), "add: error {code}");
                 (code == 0).then_some(())
@@ -230,15 +230,15 @@ impl<'a> Producer<'a> {
             committed,
         };
         let (to, version) = (self.coordinator(), self.versions.1);
-        let answer = self.line.insist(&to, &request, version, |answer| {
-            (!is_temporary(answer.error_code)).then_some(answer)
+        let response = self.line.insist(&to, &request, version, |response| {
+            (!is_temporary(response.error_code)).then_some(response)
         });
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             return Outcome::Unknown;
         }
         if version >= 5 {
-            self.epoch = answer.producer_epoch;
-            self.id = answer.producer_id;
+            self.epoch = response.producer_epoch;
+            self.id = response.producer_id;
             self.sequences.clear();
         }
         if committed {
@@ -258,8 +258,8 @@ impl<'a> Producer<'a> {
         if prng.chance(1, 2) {
             let began = world.now();
             let (to, version) = (To::Leader(partition), self.versions.0);
-            self.line.insist(&to, &late, version, |answer| {
-                let code = answer.responses[0].partition_responses[0].error_code;
+            self.line.insist(&to, &late, version, |response| {
+                let code = response.responses[0].partition_responses[0].error_code;
                 assert_ne!(code, 0, "a fenced producer appends");
                 (!is_temporary(code)).then_some(())
             });

@@ -193,7 +193,7 @@ impl Client {
             .filter_map(|address| Wire::try_connect(&address))
     }
 
-    fn answers<R: Request>(&self, request: &R, version: i16) -> impl Iterator<Item = R::Response> {
+    fn responses<R: Request>(&self, request: &R, version: i16) -> impl Iterator<Item = R::Response> {
         let known: Vec<String> = self.0.lock().unwrap().iter().flatten().cloned().collect();
         known.into_iter().filter_map(move |address| {
             let wire = Wire::try_connect(&address)?;
@@ -203,7 +203,7 @@ impl Client {
 
     /// Returns the first response that arrives in time.
     pub fn ask<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
-        self.answers(request, version).next()
+        self.responses(request, version).next()
     }
 
     /// Each responding node's view of the topic, or `None` if the node lacks the topic.
@@ -215,15 +215,15 @@ impl Client {
             }]),
             ..MetadataRequest::default()
         };
-        let view = |mut answer: MetadataResponse| {
+        let view = |mut response: MetadataResponse| {
             let at = |b: &MetadataResponseBroker| (b.node_id, format!("{}:{}", b.host, b.port));
-            let nodes = answer.brokers.iter().map(at).collect();
-            let topic = answer.topics.pop().filter(|t| t.error_code == 0)?;
+            let nodes = response.brokers.iter().map(at).collect();
+            let topic = response.topics.pop().filter(|t| t.error_code == 0)?;
             let mut partitions = topic.partitions;
             partitions.sort_by_key(|p| p.partition_index);
             Some((partitions, nodes))
         };
-        self.answers(&request, 12).map(view).collect()
+        self.responses(&request, 12).map(view).collect()
     }
 
     /// The topic's partitions and the node addresses, from the node with the newest leaders. A partitioned node may be
@@ -276,8 +276,8 @@ impl Client {
             timeout_ms: 20_000,
             ..CreateTopicsRequest::default()
         };
-        let answer = self.ask(&request, 7).expect("a node responds");
-        let topic = &answer.topics[0];
+        let response = self.ask(&request, 7).expect("a node responds");
+        let topic = &response.topics[0];
         assert_eq!(topic.error_code, 0, "{:?}", topic.error_message);
         until("all replicas in sync", || self.all_in_sync(name));
     }
@@ -290,8 +290,8 @@ impl Client {
                 partitions: vec![PartitionData::default()],
             }],
         };
-        let answers = self.answers(&request, 2);
-        let told = answers.filter_map(|mut answer| answer.topics.pop()?.partitions.pop());
+        let responses = self.responses(&request, 2);
+        let told = responses.filter_map(|mut response| response.topics.pop()?.partitions.pop());
         let led = told.filter(|p| p.error_code == 0 && p.leader_id > 0);
         let latest = led.max_by_key(|p| p.leader_epoch);
         latest.map(|partition| partition.leader_id)
@@ -305,7 +305,7 @@ impl Client {
         };
         until("a producer id", || {
             self.ask(&request, 4)
-                .filter(|answer| answer.error_code == 0)
+                .filter(|response| response.error_code == 0)
         })
     }
 }

@@ -18,8 +18,8 @@ fn write(client: &Client, first: i64, count: i64) {
     until("an acknowledged batch", || {
         let (_, leader) = client.leader(TOPIC, 0)?;
         let request = produce(TOPIC, 0, &batch(NO_PRODUCER, first, count), -1);
-        let answer = Wire::try_connect(&leader)?.try_call(&request, 9)?;
-        (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
+        let response = Wire::try_connect(&leader)?.try_call(&request, 9)?;
+        (response.responses[0].partition_responses[0].error_code == 0).then_some(())
     });
 }
 

@@ -22,11 +22,11 @@ fn elect(client: &Client, election_type: i8) -> i16 {
         }]),
         timeout_ms: 10_000,
     };
-    let answer = until("an answer to the election", || {
-        let answer = client.ask(&request, 2)?;
-        (answer.error_code == 0).then_some(answer)
+    let response = until("an answer to the election", || {
+        let response = client.ask(&request, 2)?;
+        (response.error_code == 0).then_some(response)
     });
-    answer.replica_election_results[0].partition_result[0].error_code
+    response.replica_election_results[0].partition_result[0].error_code
 }
 
 #[test]

@@ -75,8 +75,8 @@ fn standing(client: &Client) -> Option<Standing> {
         response_partition_limit: 10,
         cursor: None,
     };
-    let mut answer = client.ask(&request, 0)?;
-    let partition = answer.topics.remove(0).partitions.into_iter().next()?;
+    let mut response = client.ask(&request, 0)?;
+    let partition = response.topics.remove(0).partitions.into_iter().next()?;
     let mut isr = partition.isr_nodes;
     isr.sort_unstable();
     Some((
@@ -110,8 +110,8 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
         timeout_ms: 10_000,
         ..UpdateFeaturesRequest::default()
     };
-    let answer = client.ask(&request, 1).expect("a node responds");
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+    let response = client.ask(&request, 1).expect("a node responds");
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
 }
 
 #[test]

@@ -99,8 +99,8 @@ fn write(client: &Client, topic: &str, first: i64, count: i64, acks: i16) -> i16
 
 fn write_at(leader: &str, topic: &str, first: i64, count: i64, acks: i16) -> i16 {
     let request = produce(topic, 0, &batch(NO_PRODUCER, first, count), acks);
-    let answer = Wire::connect(leader).call(&request, 9);
-    answer.responses[0].partition_responses[0].error_code
+    let response = Wire::connect(leader).call(&request, 9);
+    response.responses[0].partition_responses[0].error_code
 }
 
 fn in_sync(client: &Client, topic: &str) -> usize {

@@ -145,8 +145,8 @@ fn coordinator(client: &Client, group: &str) -> (i32, String) {
             coordinator_keys: vec![Str::copy(group)],
             ..FindCoordinatorRequest::default()
         };
-        let answer = client.ask(&request, 4)?;
-        let found = &answer.coordinators[0];
+        let response = client.ask(&request, 4)?;
+        let found = &response.coordinators[0];
         let address = format!("{}:{}", found.host, found.port);
         (found.error_code == 0).then_some((found.node_id, address))
     })
@@ -165,8 +165,8 @@ fn committed(address: &str, group: &str) -> Option<(i16, BTreeMap<i32, i64>)> {
         ..OffsetFetchRequest::default()
     };
     let wire = Wire::try_connect(address)?.within(CLIENT_PATIENCE);
-    let mut answer = { wire }.try_call(&request, 9)?;
-    let group = answer.groups.remove(0);
+    let mut response = { wire }.try_call(&request, 9)?;
+    let group = response.groups.remove(0);
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
     let offsets = partitions.map(|p| (p.partition_index, p.committed_offset));
     Some((group.error_code, offsets.collect()))
@@ -182,8 +182,8 @@ fn elect_preferred(client: &Client) {
         timeout_ms: 10_000,
         ..ElectLeadersRequest::default()
     };
-    let answer = client.ask(&request, 2).expect("a node responds");
-    assert_eq!(answer.error_code, 0);
+    let response = client.ask(&request, 2).expect("a node responds");
+    assert_eq!(response.error_code, 0);
 }
 
 #[test]

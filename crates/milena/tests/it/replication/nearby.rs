@@ -19,8 +19,8 @@ fn write(client: &Client, topic: &str, first: i64, count: i64) {
     until("an acknowledged batch", || {
         let (_, leader) = client.leader(topic, 0)?;
         let request = produce(topic, 0, &batch(NO_PRODUCER, first, count), -1);
-        let answer = Wire::try_connect(&leader)?.try_call(&request, 9)?;
-        (answer.responses[0].partition_responses[0].error_code == 0).then_some(())
+        let response = Wire::try_connect(&leader)?.try_call(&request, 9)?;
+        (response.responses[0].partition_responses[0].error_code == 0).then_some(())
     });
 }
 
@@ -44,9 +44,9 @@ fn fetch(address: &str, topic_id: Uuid, rack: &str) -> PartitionData {
         rack_id: Str::copy(rack),
         ..FetchRequest::default()
     };
-    let mut answer = Wire::connect(address).call(&request, 13);
-    assert_eq!(answer.error_code, 0);
-    answer.responses.remove(0).partitions.remove(0)
+    let mut response = Wire::connect(address).call(&request, 13);
+    assert_eq!(response.error_code, 0);
+    response.responses.remove(0).partitions.remove(0)
 }
 
 fn read(data: PartitionData) -> Vec<i64> {
@@ -123,8 +123,8 @@ fn configure(client: &Client, resource: (i8, &str), key: &str, value: Option<&st
         ..IncrementalAlterConfigsRequest::default()
     };
     until("a changed config", || {
-        let answer = client.ask(&request, 1)?;
-        (answer.responses[0].error_code == 0).then_some(())
+        let response = client.ask(&request, 1)?;
+        (response.responses[0].error_code == 0).then_some(())
     });
 }
 

@@ -60,8 +60,8 @@ impl Writer {
             *wire = connected.map(|wire| wire.within(PRODUCE_PATIENCE));
         }
         let Some(wire) = wire else { return false };
-        let answer = wire.try_call(request, 9);
-        let code = answer.map(|a| a.responses[0].partition_responses[0].error_code);
+        let response = wire.try_call(request, 9);
+        let code = response.map(|a| a.responses[0].partition_responses[0].error_code);
         // A permanently rejected sequence number indicates a bug, not a timing problem.
         assert_ne!(code, Some(45), "OUT_OF_ORDER_SEQUENCE_NUMBER");
         code == Some(0)

@@ -160,16 +160,16 @@ fn nothing_is_listed(client: &Client) {
     let mut left = Vec::new();
     for mut wire in client.all() {
         let groups = eventually("the groups", || {
-            let answer = wire.call(&ListGroupsRequest::default(), 5);
-            (answer.error_code == 0).then_some(answer.groups)
+            let response = wire.call(&ListGroupsRequest::default(), 5);
+            (response.error_code == 0).then_some(response.groups)
         });
         let transactions = eventually("the transactions", || {
             let request = ListTransactionsRequest {
                 duration_filter: -1,
                 ..Default::default()
             };
-            let answer = wire.call(&request, 1);
-            (answer.error_code == 0).then_some(answer.transaction_states)
+            let response = wire.call(&request, 1);
+            (response.error_code == 0).then_some(response.transaction_states)
         });
         left.extend(groups.into_iter().map(|group| group.group_id));
         left.extend(transactions.into_iter().map(|one| one.transactional_id));

@@ -46,8 +46,8 @@ impl Table {
             eventually("an acknowledged record", || {
                 let (_, leader) = client.leader(TOPIC, 0)?;
                 let request = produce(TOPIC, batch.clone(), -1);
-                let answer = Wire::try_connect(&leader)?.try_call(&request, 9)?;
-                let code = answer.responses[0].partition_responses[0].error_code;
+                let response = Wire::try_connect(&leader)?.try_call(&request, 9)?;
+                let code = response.responses[0].partition_responses[0].error_code;
                 (code == 0).then_some(())
             });
             self.0.insert(key, value);
@@ -84,8 +84,8 @@ fn read(client: &Client) -> BTreeMap<String, Option<String>> {
     let (mut found, mut next) = (BTreeMap::new(), 0);
     while next < wire.log_end(TOPIC) {
         let request = fetch_request(&mut wire, TOPIC, next, 0);
-        let answer = wire.call(&request, 17);
-        let data = &answer.responses[0].partitions[0];
+        let response = wire.call(&request, 17);
+        let data = &response.responses[0].partitions[0];
         let Some(Records::Bytes(bytes)) = &data.records else {
             panic!("no records at {next}: error {}", data.error_code);
         };

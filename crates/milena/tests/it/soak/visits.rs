@@ -115,8 +115,8 @@ fn coordinator(client: &Client, key_type: i8, key: &str) -> Option<Wire> {
         coordinator_keys: vec![Str::copy(key)],
         ..Default::default()
     };
-    let answer = client.ask(&find, 4)?;
-    let found = answer.coordinators.first().filter(|c| c.error_code == 0)?;
+    let response = client.ask(&find, 4)?;
+    let found = response.coordinators.first().filter(|c| c.error_code == 0)?;
     connect(&format!("{}:{}", found.host, found.port))
 }
 
@@ -141,9 +141,9 @@ fn write(client: &Client, topic: &str) -> Option<i64> {
         builder.append(record).expect("it fits");
     }
     let request = produce(topic, builder.build().to_bytes(), -1);
-    let answer = leader(client, topic)?.try_call(&request, 9)?;
-    let answer = &answer.responses.first()?.partition_responses[0];
-    (answer.error_code == 0).then_some(answer.base_offset)
+    let response = leader(client, topic)?.try_call(&request, 9)?;
+    let response = &response.responses.first()?.partition_responses[0];
+    (response.error_code == 0).then_some(response.base_offset)
 }
 
 fn feed(client: &Client, _: u64) -> Option<()> {
@@ -224,8 +224,8 @@ fn commit(wire: &mut Wire, group: &Str, epoch: i32, member_id: &Str) -> Option<i
         }],
         ..Default::default()
     };
-    let answer = wire.try_call(&request, 9)?;
-    Some(answer.topics.first()?.partitions.first()?.error_code)
+    let response = wire.try_call(&request, 9)?;
+    Some(response.topics.first()?.partitions.first()?.error_code)
 }
 
 fn offsets(client: &Client, number: u64) -> Option<()> {
@@ -285,8 +285,8 @@ fn write_in_transaction(client: &Client, name: &str, (id, epoch): (i64, i16)) ->
         transactional_id: Some(Str::copy(name)),
         ..produce(FEED, batch(id, epoch, 0, "value"), -1)
     };
-    let answer = leader(client, FEED)?.try_call(&request, 12)?;
-    Some(answer.responses.first()?.partition_responses[0].error_code)
+    let response = leader(client, FEED)?.try_call(&request, 12)?;
+    Some(response.responses.first()?.partition_responses[0].error_code)
 }
 
 fn refused(client: &Client, number: u64) -> Option<()> {

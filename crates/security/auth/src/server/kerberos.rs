@@ -48,7 +48,7 @@ impl KerberosExchange {
             ..
         } = &*self.tickets;
         let mut context = kerberos.accept(own).map_err(failure)?;
-        let answer = context.step(token).map_err(failure)?;
+        let response = context.step(token).map_err(failure)?;
         if !context.is_established() {
             return Err(Failure::quiet(
                 "the client's first message did not establish the security context",
@@ -57,11 +57,11 @@ impl KerberosExchange {
         if !replays.is_new(token, known.now.mono) {
             return Err(Failure::quiet("the client's first message is a replay"));
         }
-        if answer.is_empty() {
+        if response.is_empty() {
             return self.offer(context);
         }
         self.state = State::Tickets(context);
-        Ok(Step::Send(answer))
+        Ok(Step::Send(response))
     }
 
     fn offer(&mut self, mut context: Box<dyn Context>) -> Result<Step, Failure> {

@@ -179,8 +179,8 @@ impl Exchange for ScramExchange {
             return self.prove(first, message);
         }
         let first = self.challenge(message, known)?;
-        let answer = first.message.clone().into();
+        let response = first.message.clone().into();
         self.sent = Some(first);
-        Ok(Step::Send(answer))
+        Ok(Step::Send(response))
     }
 }

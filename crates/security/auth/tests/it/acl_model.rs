@@ -86,7 +86,7 @@ impl ModelRequest<'_> {
         operation == ALL || operation == self.operation as i8 || implied.contains(&operation)
     }
 
-    fn answer(&self, acls: &Acls, default: bool) -> bool {
+    fn decide(&self, acls: &Acls, default: bool) -> bool {
         let about = acls.values().filter(|acl| acl.resource_type == self.kind);
         let about: Vec<_> = about.filter(|acl| Self::covers(acl, self.name)).collect();
         let mine = about
@@ -101,7 +101,7 @@ impl ModelRequest<'_> {
 
     /// Whether some topic may be written: one that an ACL names, or one that extends a prefix with a name that no other
     /// ACL matches.
-    fn answer_for_some(&self, acls: &Acls, default: bool) -> bool {
+    fn decide_for_some_topic(&self, acls: &Acls, default: bool) -> bool {
         let topics = acls.values().filter(|acl| acl.resource_type == 2);
         let mine: Vec<_> = topics
             .filter(|acl| self.is_of(acl) && self.is_named(acl))
@@ -123,7 +123,7 @@ impl ModelRequest<'_> {
                 };
                 is_all(acl) || !denied.iter().any(|deny| Self::covers(deny, &name))
             });
-        by_acl || self.answer(acls, default)
+        by_acl || self.decide(acls, default)
     }
 }
 
@@ -189,13 +189,13 @@ fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
                 };
                 for name in names {
                     let asked = format!("{principal} {host} {operation:?} {name}: {acls:#?}");
-                    let topic = model(2, name).answer(acls, default);
+                    let topic = model(2, name).decide(acls, default);
                     assert_eq!(ask(Resource::Topic(name)), topic, "topic: {asked}");
-                    let group = model(3, name).answer(acls, default);
+                    let group = model(3, name).decide(acls, default);
                     assert_eq!(ask(Resource::Group(name)), group, "group: {asked}");
                 }
                 if operation == Operation::Write {
-                    let some = model(2, "hardcode").answer_for_some(acls, default);
+                    let some = model(2, "hardcode").decide_for_some_topic(acls, default);
                     assert_eq!(
                         ask(Resource::SomeTopic),
                         some,
@@ -208,7 +208,7 @@ fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
 }
 
 #[test]
-fn before_the_acls_are_loaded_only_super_users_get_an_answer() {
+fn only_super_users_are_allowed_before_the_acls_are_loaded() {
     let authorizer = StandardAuthorizer::new(AuthorizerOptions {
         super_users: ["User:CN=a,O=b", "User:root"].map(str::to_owned).into(),
         allow_if_no_acl: true,
@@ -218,11 +218,11 @@ fn before_the_acls_are_loaded_only_super_users_get_an_answer() {
         let principal = Principal::user(name);
         authorizer.allows(&principal, host, Operation::Read, Resource::Cluster)
     };
-    let answers = || ["CN=a,O=b", "root", "ROOT", "eve"].map(asks);
+    let decisions = || ["CN=a,O=b", "root", "ROOT", "eve"].map(asks);
     assert_eq!(
-        (authorizer.is_ready(), answers()),
+        (authorizer.is_ready(), decisions()),
         (false, [true, true, false, false])
     );
     authorizer.publish(&OrdMap::new());
-    assert_eq!((authorizer.is_ready(), answers()), (true, [true; 4]));
+    assert_eq!((authorizer.is_ready(), decisions()), (true, [true; 4]));
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_auth::{Answer, Handshake, Logins, SaslConfigError, ServerLogins, Session};
+use milena_auth::{AuthResult, Handshake, Logins, SaslConfigError, ServerLogins, Session};
 use milena_base::{Now, Prng, ScramMechanism, Timestamp};
 use milena_config::{ConfigError, NodeConfig, Properties};
 use milena_connection::LoginStep;
@@ -117,7 +117,7 @@ impl Host {
         self.session.handshake(mechanism, version, self.now.mono)
     }
 
-    pub fn say(&self, message: &[u8]) -> Answer {
+    pub fn say(&self, message: &[u8]) -> AuthResult {
         self.session.authenticate(message, &self.security, self.now)
     }
 
@@ -147,8 +147,8 @@ impl Host {
                 LoginStep::Wait(_) => panic!("it has waited"),
                 LoginStep::Done => break,
                 LoginStep::Send(message) => match self.say(&message) {
-                    Answer::Next(answer, lifetime) => {
-                        (challenge, lifetime_ms) = (Some(answer), lifetime);
+                    AuthResult::Next(response, lifetime) => {
+                        (challenge, lifetime_ms) = (Some(response), lifetime);
                     }
                     refused => return Err(format!("{refused:?}")),
                 },

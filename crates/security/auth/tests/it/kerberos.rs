@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_auth::jaas::JaasError;
-use milena_auth::{Answer, Context, Identity, Kerberos, KerberosError, Logins, SaslConfigError};
+use milena_auth::{AuthResult, Context, Identity, Kerberos, KerberosError, Logins, SaslConfigError};
 use milena_base::Now;
 
 use crate::host::{ALL, Host, error, logins};
@@ -180,17 +180,17 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     let mut host = Host::new();
     host.handshake("GSSAPI", 1);
     let first = token("bob@EXAMPLE.COM");
-    assert!(matches!(host.say(&first), Answer::Next(..)));
-    assert!(matches!(host.say(b""), Answer::Next(offer, _) if *offer == *b"S\x01\0\0\0"));
+    assert!(matches!(host.say(&first), AuthResult::Next(..)));
+    assert!(matches!(host.say(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0"));
     let asks_for_more = host.say(b"S\x04\0\0\0");
     assert!(
-        matches!(asks_for_more, Answer::Refused(_)),
+        matches!(asks_for_more, AuthResult::Refused(_)),
         "{asks_for_more:?}"
     );
     host.connect();
     host.handshake("GSSAPI", 1);
     assert!(
-        matches!(host.say(&first), Answer::Refused(_)),
+        matches!(host.say(&first), AuthResult::Refused(_)),
         "the second time"
     );
 }

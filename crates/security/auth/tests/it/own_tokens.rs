@@ -49,7 +49,7 @@ fn token(issued: i64, until: i64) -> String {
     )
 }
 
-fn answer(body: Value) -> Result<HttpResponse, OAuthError> {
+fn response(body: Value) -> Result<HttpResponse, OAuthError> {
     let body = body.to_string().into_bytes();
     Ok(HttpResponse { status: 200, body })
 }
@@ -124,7 +124,7 @@ fn a_token_is_refreshed_before_it_expires() {
     };
     assert!(source.begin(pass(0), &no_file).is_some());
     source.token(pass(0).wall).expect_err("there is none yet");
-    source.end(answer(json!({"access_token": token(1000, 4600)})), pass(0));
+    source.end(response(json!({"access_token": token(1000, 4600)})), pass(0));
     assert_eq!(source.status(pass(0)), TokenStatus::Ready);
     // 80 % of an hour.
     assert!(source.begin(pass(2879), &no_file).is_none());
@@ -139,7 +139,7 @@ fn a_token_is_refreshed_before_it_expires() {
         source.begin(pass(1), &no_file).is_some(),
         "it is tried again soon"
     );
-    source.end(answer(json!({"id_token": token(3881, 3941)})), pass(0));
+    source.end(response(json!({"id_token": token(3881, 3941)})), pass(0));
     assert_eq!(source.token(pass(0).wall).unwrap(), token(3881, 3941));
     // A short one is renewed at 80 % of what is left.
     assert!(source.begin(pass(47), &no_file).is_none());
@@ -187,7 +187,7 @@ fn the_refresh_time_is_configurable() {
     ] {
         let source = lucky_source(&[SECRET, (key, value)], u8::MAX).unwrap();
         assert_eq!(next_request(&source, 0, 1000), 0);
-        let token = answer(json!({"access_token": token(1000, 4600)}));
+        let token = response(json!({"access_token": token(1000, 4600)}));
         source.end(token, Now::from_millis(0, 1_000_000));
         assert_eq!(next_request(&source, 0, 1000), seconds * 1000, "{key}");
     }

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use milena_auth::Answer;
+use milena_auth::AuthResult;
 use milena_base::Timestamp;
 use milena_connection::Expects;
 use milena_protocol::ApiKey;
@@ -14,7 +14,7 @@ fn bytes(text: &str) -> Vec<u8> {
     text.into_bytes()
 }
 
-fn answer(host: &mut Host, line: &str) -> String {
+fn execute(host: &mut Host, line: &str) -> String {
     let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
     match command {
         "connect" => {
@@ -30,7 +30,7 @@ fn answer(host: &mut Host, line: &str) -> String {
             format!("{:?}", host.handshake(mechanism, version.parse().unwrap()))
         }
         "say" => match host.say(&bytes(rest)) {
-            Answer::Next(message, lifetime_ms) => {
+            AuthResult::Next(message, lifetime_ms) => {
                 let message = String::from_utf8_lossy(&message).into_owned();
                 format!("{message:?}, {lifetime_ms} ms")
             }
@@ -69,7 +69,7 @@ fn answer(host: &mut Host, line: &str) -> String {
 fn transcripts_of_logins_hold() {
     check_each("sessions", || {
         let mut host = Host::new();
-        move |line: &str| answer(&mut host, line)
+        move |line: &str| execute(&mut host, line)
     });
 }
 

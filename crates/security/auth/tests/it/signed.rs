@@ -8,7 +8,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use milena_auth::oauth::{HttpRequest, HttpResponse, OAuthError, Refresher};
-use milena_auth::{Answer, SaslConfigError, ServerLogins, Session};
+use milena_auth::{AuthResult, SaslConfigError, ServerLogins, Session};
 use milena_base::Now;
 use milena_config::{NodeConfig, Properties, SystemProperties};
 use milena_metadata::Security;
@@ -76,7 +76,7 @@ fn log_in(logins: &Arc<ServerLogins>, token: &str, now: Now) -> Result<String, S
     session.handshake("OAUTHBEARER", 1, now.mono);
     let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
     match session.authenticate(message.as_bytes(), &Security::default(), now) {
-        Answer::Next(told, ms) if told.is_empty() => {
+        AuthResult::Next(told, ms) if told.is_empty() => {
             Ok(format!("{}, {ms} ms", session.principal()))
         }
         other => Err(format!("{other:?}")),
@@ -91,7 +91,7 @@ fn begin(refresher: &dyn Refresher, now: Now) -> Option<HttpRequest> {
     refresher.begin(now, &no_file)
 }
 
-fn answer(refresher: &dyn Refresher, body: Vec<u8>, now: Now) {
+fn respond(refresher: &dyn Refresher, body: Vec<u8>, now: Now) {
     refresher.end(Ok(HttpResponse { status: 200, body }), now);
 }
 
@@ -106,7 +106,7 @@ fn only_the_issuers_tokens_for_this_cluster_are_accepted() {
     log_in(&logins, &token, now).expect_err("there are no keys yet");
     let refresher = logins.refreshers().next().unwrap();
     begin(&*refresher, now).expect("the keys are asked for at once");
-    answer(&*refresher, issuer.keys("k1"), now);
+    respond(&*refresher, issuer.keys("k1"), now);
     assert_eq!(
         log_in(&logins, &token, now).unwrap(),
         "User:alice, 60000 ms"
@@ -172,7 +172,7 @@ fn unknown_keys_trigger_at_most_one_fetch_a_minute() {
     assert!(begin(&*refresher, now).is_none(), "there is a pause");
     now.mono += Duration::from_millis(100);
     assert!(begin(&*refresher, now).is_some());
-    answer(&*refresher, issuer.keys("k1"), now);
+    respond(&*refresher, issuer.keys("k1"), now);
     let mut asked = 0;
     for second in 0..600 {
         log_in(&logins, &token(&format!("unknown{second}")), now).unwrap_err();
@@ -186,7 +186,7 @@ fn unknown_keys_trigger_at_most_one_fetch_a_minute() {
     assert_eq!(asked, 10);
     log_in(&logins, &token("k2"), now).unwrap_err();
     assert!(begin(&*refresher, now).is_some());
-    answer(&*refresher, issuer.keys("k2"), now);
+    respond(&*refresher, issuer.keys("k2"), now);
     log_in(&logins, &token("k2"), now).expect("a new key has come");
     log_in(&logins, &token("k1"), now).expect_err("the old one is gone");
 }
@@ -199,7 +199,7 @@ fn claim_names_and_clock_skew_are_configurable() {
                 sasl.oauthbearer.scope.claim.name=roles\n";
     let logins = Arc::new(logins(&format!("{KNOWN}{more}")).unwrap());
     let now = Now::from_millis(0, 1_000_000);
-    answer(
+    respond(
         &*logins.refreshers().next().unwrap(),
         issuer.keys("k1"),
         now,
@@ -236,7 +236,7 @@ fn the_refresh_interval_and_backoff_are_configurable() {
             asked.push(ms);
             match asked.len() {
                 ..4 => refresher.end(Err(OAuthError::Transport("no connection".into())), now),
-                _ => answer(&*refresher, keys.clone(), now),
+                _ => respond(&*refresher, keys.clone(), now),
             }
         }
     }

@@ -6,7 +6,7 @@ use milena_auth::SaslConfigError::{
     Jaas, Missing, NoPlainUsers, RestartRequired, UnsupportedClass,
 };
 use milena_auth::jaas::JaasError;
-use milena_auth::{Answer, ServerLogins, Session};
+use milena_auth::{AuthResult, ServerLogins, Session};
 use milena_base::{Instant, Now};
 use milena_config::SystemProperties;
 use milena_metadata::Security;
@@ -91,8 +91,8 @@ fn users_and_mechanisms_change_while_the_node_runs() {
         let session = Session::closed(logins.clone(), PEER);
         session.handshake("PLAIN", 1, Instant::ZERO);
         let message = format!("\0{user}\0pw");
-        let answer = session.authenticate(message.as_bytes(), &Security::default(), Now::default());
-        matches!(answer, Answer::Next(..))
+        let response = session.authenticate(message.as_bytes(), &Security::default(), Now::default());
+        matches!(response, AuthResult::Next(..))
     };
     let after = with("PLAIN,SCRAM-SHA-512", "bob");
     let is_same = |other| ServerLogins::is_same_at(first.listener(), &before, other);

@@ -1,7 +1,7 @@
 //! Arbitrary input before a login uses little memory and causes no panic.
 
 use milena_auth::jaas::{JaasFile, parse_line};
-use milena_auth::{Answer, Handshake};
+use milena_auth::{AuthResult, Handshake};
 use milena_base::Prng;
 use milena_testkit::{Arbitrary, for_each_seed, peak_memory};
 
@@ -69,10 +69,10 @@ fn messages_without_valid_credentials_never_authenticate() {
         assert_eq!(host.handshake(mechanism, 1), Handshake::Begun);
         for _ in 0..3 {
             let message = message(&mut prng, &PIECES);
-            let mut answer = Answer::Illegal;
-            let peak = peak_memory(|| answer = host.say(&message));
+            let mut response = AuthResult::Illegal;
+            let peak = peak_memory(|| response = host.say(&message));
             assert!(peak.bytes < 16_384 + 20 * message.len() as u64, "{peak:?}");
-            if !matches!(answer, Answer::Next(..)) {
+            if !matches!(response, AuthResult::Next(..)) {
                 break;
             }
         }

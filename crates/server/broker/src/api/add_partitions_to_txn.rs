@@ -36,7 +36,7 @@ pub(super) fn handle(
     };
     match refused {
         Ok(()) => to_coordinator(Post::Transactions, caller, request, Amends::default(), out),
-        Err(refused) => caller.answer(&refused),
+        Err(refused) => caller.respond(&refused),
     }
 }
 
@@ -49,7 +49,7 @@ fn client_rights(
     let topics = &request.v3_and_below_topics;
     let id = Resource::TransactionalId(&request.v3_and_below_transactional_id);
     if let Err(code) = caller.need(Operation::Write, id) {
-        return Err(answer(topics, |_| code));
+        return Err(error_response(topics, |_| code));
     }
     // Only a coordinator may write to an internal topic, regardless of the client's ACLs.
     let right = |name: &str| {
@@ -62,14 +62,14 @@ fn client_rights(
     if topics.iter().all(|topic| right(&topic.name).is_ok()) {
         return Ok(());
     }
-    Err(answer(topics, |name| match right(name) {
+    Err(error_response(topics, |name| match right(name) {
         Err(code) => code,
         Ok(()) if view.topic_id(name).is_none() => ErrorCode::UnknownTopicOrPartition,
         Ok(()) => ErrorCode::OperationNotAttempted,
     }))
 }
 
-fn answer(
+fn error_response(
     topics: &[AddPartitionsToTxnTopic],
     code: impl Fn(&str) -> ErrorCode,
 ) -> AddPartitionsToTxnResponse {

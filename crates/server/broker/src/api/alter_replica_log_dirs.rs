@@ -19,7 +19,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if let Err(code) = caller.need(Operation::Alter, Resource::Cluster) {
-        return caller.answer(&for_each(request, |_, _| code));
+        return caller.respond(&for_each(request, |_, _| code));
     }
     out.post(MovesEvent::Request(Box::new((caller.clone(), request))));
     Reply::Parked

@@ -36,20 +36,20 @@ pub(super) fn handle(
         Ok(amends) => amends,
         Err(code) => return caller.refuse(&request, code),
     };
-    amends.add(move |answer: &mut AlterShareGroupOffsetsResponse| log_done(&group, answer, &by));
+    amends.add(move |response: &mut AlterShareGroupOffsetsResponse| log_done(&group, response, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-fn log_done(group: &str, answer: &AlterShareGroupOffsetsResponse, by: &str) {
+fn log_done(group: &str, response: &AlterShareGroupOffsetsResponse, by: &str) {
     let is_done = |topic: &&AlterShareGroupOffsetsResponseTopic| {
         topic
             .partitions
             .iter()
             .any(|partition| partition.error_code == 0)
     };
-    let topics = answer.responses.iter().filter(is_done);
+    let topics = response.responses.iter().filter(is_done);
     let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
-    if answer.error_code == 0 && !names.is_empty() {
+    if response.error_code == 0 && !names.is_empty() {
         info!(
             "offsets of share group {group} were altered: {} ({by})",
             named_of(&names)

@@ -24,14 +24,14 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
     /// The request entry for one resource.
     type Asked;
     /// The response entry for one resource.
-    type Answered: Send + Sync + 'static;
+    type EntryResult: Send + Sync + 'static;
 
     fn asked(&mut self) -> &mut Vec<Self::Asked>;
-    fn answered(answer: &mut Self::Response) -> &mut Vec<Self::Answered>;
+    fn results_mut(response: &mut Self::Response) -> &mut Vec<Self::EntryResult>;
 
     /// The type of a resource, and its name.
     fn resource(asked: &Self::Asked) -> (i8, &Str);
-    fn answer(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::Answered;
+    fn entry_result(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::EntryResult;
 
     /// Whether a broker makes this change by itself, so that its CLUSTER_ACTION permission is enough.
     fn is_made_by_brokers(_: &Self::Asked) -> bool {
@@ -45,24 +45,24 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
 /// The parts of an [`Alteration`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
 /// types.
 macro_rules! common_parts {
-    ($asked:ty, $answered:ident) => {
+    ($asked:ty, $result:ident) => {
         type Asked = $asked;
-        type Answered = $answered;
+        type EntryResult = $result;
 
         fn asked(&mut self) -> &mut Vec<$asked> {
             &mut self.resources
         }
 
-        fn answered(answer: &mut Self::Response) -> &mut Vec<$answered> {
-            &mut answer.responses
+        fn results_mut(response: &mut Self::Response) -> &mut Vec<$result> {
+            &mut response.responses
         }
 
         fn resource(asked: &$asked) -> (i8, &Str) {
             (asked.resource_type, &asked.resource_name)
         }
 
-        fn answer(asked: &$asked, error_code: i16, error_message: Option<Str>) -> $answered {
-            $answered {
+        fn entry_result(asked: &$asked, error_code: i16, error_message: Option<Str>) -> $result {
+            $result {
                 error_code,
                 error_message,
                 resource_type: asked.resource_type,
@@ -110,11 +110,11 @@ pub(super) fn alter<Q: Alteration>(
         caller,
         &mut request,
         Q::asked,
-        Q::answered,
+        Q::results_mut,
         right,
         &mut amends,
     );
-    let mut answered = Vec::new();
+    let mut results = Vec::new();
     let asked = std::mem::take(request.asked());
     let twice = match from {
         ListenerKind::Broker => named_twice::<Q>(&asked),
@@ -129,17 +129,17 @@ pub(super) fn alter<Q: Alteration>(
             request.decide(&asked, &broker.view, from)
         };
         match decided {
-            Some(Ok(())) => answered.push(Q::answer(&asked, ErrorCode::None.code(), None)),
+            Some(Ok(())) => results.push(Q::entry_result(&asked, ErrorCode::None.code(), None)),
             Some(Err((code, why))) => {
-                answered.push(Q::answer(&asked, code.code(), Some(why.into())));
+                results.push(Q::entry_result(&asked, code.code(), Some(why.into())));
             }
             None => request.asked().push(asked),
         }
     }
-    amends.add(|answer: &mut Q::Response| Q::answered(answer).extend(answered));
+    amends.add(|response: &mut Q::Response| Q::results_mut(response).extend(results));
     amends.extend(last);
     if request.asked().is_empty() {
-        return caller.answer_with(Q::Response::default(), amends);
+        return caller.respond_filtered(Q::Response::default(), amends);
     }
     let ask = controller_ask(&broker.view, caller, request, None, amends);
     out.posts.push(broker.view.route(ask));

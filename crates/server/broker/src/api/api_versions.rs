@@ -54,7 +54,7 @@ pub(super) fn handle(
         finalized_features: finalised(&image.features, broker.view.kraft_version()),
         ..ApiVersionsResponse::default()
     };
-    caller.answer(&response)
+    caller.respond(&response)
 }
 
 /// Attributes the connection to the browser that a broker's console has signed for.

@@ -2,7 +2,7 @@
 
 use milena_base::ErrorCode;
 use milena_protocol::consumer_group_describe_response::DescribedGroup;
-use milena_protocol::{Answer, ConsumerGroupDescribeRequest, Str};
+use milena_protocol::{Failable, ConsumerGroupDescribeRequest, Str};
 
 use super::group_acls::{Described, UNSEEN_TOPICS, authorize_describe};
 use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};

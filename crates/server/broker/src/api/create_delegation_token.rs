@@ -31,7 +31,7 @@ pub(super) fn handle(
         false => caller.need(Operation::CreateTokens, Resource::User(owner.as_str())),
     };
     if let Err(code) = right {
-        return caller.answer(&refused(code, owner, caller));
+        return caller.respond(&refused(code, owner, caller));
     }
     let ask = controller_ask(&broker.view, caller, request, None, Amends::default());
     out.posts.push(broker.view.route(ask));
@@ -45,7 +45,7 @@ fn owner(request: &CreateDelegationTokenRequest) -> Option<Principal> {
 }
 
 fn refused(code: ErrorCode, owner: &Principal, caller: &Caller) -> CreateDelegationTokenResponse {
-    let mut answer = CreateDelegationTokenResponse {
+    let mut response = CreateDelegationTokenResponse {
         error_code: code.code(),
         principal_type: Str::copy(owner.kind()),
         principal_name: Str::copy(owner.name()),
@@ -55,8 +55,8 @@ fn refused(code: ErrorCode, owner: &Principal, caller: &Caller) -> CreateDelegat
         ..CreateDelegationTokenResponse::default()
     };
     if caller.version() >= 3 {
-        answer.token_requester_principal_type = Str::copy(caller.principal.kind());
-        answer.token_requester_principal_name = Str::copy(caller.principal.name());
+        response.token_requester_principal_type = Str::copy(caller.principal.kind());
+        response.token_requester_principal_name = Str::copy(caller.principal.name());
     }
-    answer
+    response
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use milena_base::ErrorCode;
-use milena_controller::{ControllerAnswer, ControllerRequest};
+use milena_controller::{ControllerResponse, ControllerRequest};
 use milena_metadata::Image;
 use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
@@ -48,8 +48,8 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
     };
     if caller.authorizer.is_some() {
         let caller = caller.clone();
-        amends.add(move |answer: &mut CreateTopicsResponse| {
-            answer
+        amends.add(move |response: &mut CreateTopicsResponse| {
+            response
                 .topics
                 .iter_mut()
                 .for_each(|topic| hide_configs(&caller, topic));
@@ -64,9 +64,9 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
         amends,
     );
     // Kafka uses a specific message here, which its tools print.
-    amends.add(|answer: &mut CreateTopicsResponse| {
+    amends.add(|response: &mut CreateTopicsResponse| {
         let denied = ErrorCode::TopicAuthorizationFailed.code();
-        for topic in answer.topics.iter_mut().filter(|t| t.error_code == denied) {
+        for topic in response.topics.iter_mut().filter(|t| t.error_code == denied) {
             topic.error_message = Some("Authorization failed.".into());
         }
     });
@@ -110,5 +110,5 @@ pub(super) fn make_for(
 pub(super) struct Unheard;
 
 impl Then for Unheard {
-    fn answered(self: Arc<Self>, _: ControllerAnswer, _: &mut Outbox) {}
+    fn on_response(self: Arc<Self>, _: ControllerResponse, _: &mut Outbox) {}
 }

@@ -28,12 +28,12 @@ pub(super) fn handle(
         &mut amends,
     );
     let by = caller.named();
-    amends.add(move |answer: &mut DeleteGroupsResponse| log_deleted(answer, &by));
+    amends.add(move |response: &mut DeleteGroupsResponse| log_deleted(response, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-fn log_deleted(answer: &DeleteGroupsResponse, by: &str) {
-    let deleted = answer.results.iter().filter(|group| group.error_code == 0);
+fn log_deleted(response: &DeleteGroupsResponse, by: &str) {
+    let deleted = response.results.iter().filter(|group| group.error_code == 0);
     let names: Vec<&str> = deleted.map(|group| &*group.group_id).collect();
     if !names.is_empty() {
         info!("groups were deleted: {} ({by})", named_of(&names));

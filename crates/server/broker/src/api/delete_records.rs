@@ -60,7 +60,7 @@ pub(super) fn handle(
             });
         }
     }
-    caller.answer(&DeleteRecordsResponse {
+    caller.respond(&DeleteRecordsResponse {
         topics,
         ..DeleteRecordsResponse::default()
     })

@@ -34,15 +34,15 @@ pub(super) fn handle(
         Ok(amends) => amends,
         Err(code) => return caller.refuse(&request, code),
     };
-    amends.add(move |answer: &mut DeleteShareGroupOffsetsResponse| log_done(&group, answer, &by));
+    amends.add(move |response: &mut DeleteShareGroupOffsetsResponse| log_done(&group, response, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-fn log_done(group: &str, answer: &DeleteShareGroupOffsetsResponse, by: &str) {
+fn log_done(group: &str, response: &DeleteShareGroupOffsetsResponse, by: &str) {
     let is_done = |topic: &&DeleteShareGroupOffsetsResponseTopic| topic.error_code == 0;
-    let topics = answer.responses.iter().filter(is_done);
+    let topics = response.responses.iter().filter(is_done);
     let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
-    if answer.error_code == 0 && !names.is_empty() {
+    if response.error_code == 0 && !names.is_empty() {
         info!(
             "offsets of share group {group} were deleted: {} ({by})",
             named_of(&names)

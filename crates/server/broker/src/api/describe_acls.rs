@@ -24,7 +24,7 @@ pub(super) fn handle(
         return caller.refuse(&request, code);
     }
     let refuse = |code: ErrorCode, why: &'static str| {
-        caller.answer(&DescribeAclsResponse {
+        caller.respond(&DescribeAclsResponse {
             error_code: code.code(),
             error_message: Some(why.into()),
             ..DescribeAclsResponse::default()
@@ -35,7 +35,7 @@ pub(super) fn handle(
         return refuse(ErrorCode::SecurityDisabled, why);
     }
     match AclFilter::try_from(&request) {
-        Ok(filter) => caller.answer(&DescribeAclsResponse {
+        Ok(filter) => caller.respond(&DescribeAclsResponse {
             resources: found(&broker.view.image(), &filter),
             ..DescribeAclsResponse::default()
         }),

@@ -39,7 +39,7 @@ pub(super) fn handle(
 ) -> Reply {
     let needed = caller.need(Operation::DescribeConfigs, Resource::Cluster);
     let needed = needed.map_err(|code| (code, denial(code).unwrap_or_default().into()));
-    let answer = match needed.and_then(|()| filter(&request.components)) {
+    let response = match needed.and_then(|()| filter(&request.components)) {
         Ok(filter) => DescribeClientQuotasResponse {
             entries: Some(matching(&broker.view.image(), &filter, request.strict)),
             ..DescribeClientQuotasResponse::default()
@@ -51,7 +51,7 @@ pub(super) fn handle(
             ..DescribeClientQuotasResponse::default()
         },
     };
-    caller.answer(&answer)
+    caller.respond(&response)
 }
 
 fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Refusal> {

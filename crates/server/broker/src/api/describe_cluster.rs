@@ -85,7 +85,7 @@ pub(super) fn handle(
                 0
             };
     }
-    caller.answer(&response)
+    caller.respond(&response)
 }
 
 /// The empty topic name stands for the whole broker.
@@ -104,7 +104,7 @@ fn load_history(
 }
 
 fn refuse(caller: &Caller, code: ErrorCode, why: String) -> Reply {
-    caller.answer(&DescribeClusterResponse {
+    caller.respond(&DescribeClusterResponse {
         error_code: code.code(),
         error_message: Some(why.into()),
         ..DescribeClusterResponse::default()

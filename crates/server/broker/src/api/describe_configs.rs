@@ -51,7 +51,7 @@ pub(super) fn handle(
         }
         result
     });
-    caller.answer(&DescribeConfigsResponse {
+    caller.respond(&DescribeConfigsResponse {
         results: results.collect(),
         ..DescribeConfigsResponse::default()
     })

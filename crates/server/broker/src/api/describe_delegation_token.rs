@@ -27,7 +27,7 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let refuse = |code: ErrorCode| {
-        caller.answer(&DescribeDelegationTokenResponse {
+        caller.respond(&DescribeDelegationTokenResponse {
             error_code: code.code(),
             ..DescribeDelegationTokenResponse::default()
         })
@@ -46,7 +46,7 @@ pub(super) fn handle(
         owners.is_none_or(|owners| principals(token).any(|name| owners.contains(name)))
     };
     let shown = tokens.filter(|token| is_wanted(token) && is_visible(token, caller));
-    caller.answer(&DescribeDelegationTokenResponse {
+    caller.respond(&DescribeDelegationTokenResponse {
         tokens: shown
             .map(|token| described(token, &secret, caller.version()))
             .collect(),

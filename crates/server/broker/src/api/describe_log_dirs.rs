@@ -30,7 +30,7 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
-        return caller.answer(&DescribeLogDirsResponse {
+        return caller.respond(&DescribeLogDirsResponse {
             // The top-level error code exists only since version 3.
             error_code: if caller.version() < 3 { 0 } else { code.code() },
             ..DescribeLogDirsResponse::default()
@@ -66,7 +66,7 @@ pub(super) fn handle(
         }
     });
     let backup = broker.view.counts.backup.get();
-    caller.answer(&DescribeLogDirsResponse {
+    caller.respond(&DescribeLogDirsResponse {
         results: results.collect(),
         backup_age_ms: backup.as_ref().map_or(-1, |it| it.age_ms(caller.now.wall)),
         second_writer: backup.and_then(|it| it.second_writer).map(Str::from),

@@ -48,7 +48,7 @@ pub(super) fn handle(
             partitions: partitions.collect(),
         }
     });
-    caller.answer(&DescribeProducersResponse {
+    caller.respond(&DescribeProducersResponse {
         topics: topics.collect(),
         ..DescribeProducersResponse::default()
     })

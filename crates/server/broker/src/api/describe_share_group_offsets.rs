@@ -6,10 +6,10 @@ use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as Asked;
 use milena_protocol::describe_share_group_offsets_response::{
-    DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic as Answered,
+    DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
 use milena_protocol::{
-    Answer, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Str,
+    Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Str,
 };
 
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
@@ -28,7 +28,7 @@ pub(super) fn handle(
 ) -> Reply {
     let mut amends = Amends::default();
     // An unauthorized topic gets an error if the request names it. Otherwise it is omitted.
-    let mut refused: BTreeMap<Str, Vec<Answered>> = BTreeMap::new();
+    let mut refused: BTreeMap<Str, Vec<ResponseTopic>> = BTreeMap::new();
     for group in &mut request.groups {
         let Some(topics) = &mut group.topics else {
             continue;
@@ -41,8 +41,8 @@ pub(super) fn handle(
             .extend(denied);
     }
     let describing = caller.clone();
-    amends.add(move |answer: &mut DescribeShareGroupOffsetsResponse| {
-        let groups = answer.groups.iter_mut();
+    amends.add(move |response: &mut DescribeShareGroupOffsetsResponse| {
+        let groups = response.groups.iter_mut();
         for group in groups.filter(|group| group.error_code == 0) {
             // Every entry is filtered: a request can name a group twice, with and without topics.
             group
@@ -64,7 +64,7 @@ pub(super) fn handle(
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-fn unseen(topic: Asked) -> Answered {
+fn unseen(topic: Asked) -> ResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition_index| {
         let partition = DescribeShareGroupOffsetsResponsePartition {
             partition_index,
@@ -75,7 +75,7 @@ fn unseen(topic: Asked) -> Answered {
             ..partition.failed(ErrorCode::TopicAuthorizationFailed)
         }
     });
-    Answered {
+    ResponseTopic {
         topic_name: topic.topic_name,
         partitions: partitions.collect(),
         ..Default::default()

@@ -28,7 +28,7 @@ pub(super) fn handle(
 ) -> Reply {
     if !is_cursor_good(&request) {
         let refused = |topic: &TopicRequest| failed(&topic.name, ErrorCode::InvalidRequest);
-        return caller.answer(&DescribeTopicPartitionsResponse {
+        return caller.respond(&DescribeTopicPartitionsResponse {
             topics: request.topics.iter().map(refused).collect(),
             ..DescribeTopicPartitionsResponse::default()
         });
@@ -65,7 +65,7 @@ pub(super) fn handle(
             break;
         }
     }
-    caller.answer(&DescribeTopicPartitionsResponse {
+    caller.respond(&DescribeTopicPartitionsResponse {
         topics: page.topics,
         next_cursor: page.next,
         ..DescribeTopicPartitionsResponse::default()

@@ -19,8 +19,8 @@ pub(super) fn handle(
 ) -> Reply {
     let mut amends = Amends::default();
     let describing = caller.clone();
-    amends.add(move |answer: &mut DescribeTransactionsResponse| {
-        for transaction in &mut answer.transaction_states {
+    amends.add(move |response: &mut DescribeTransactionsResponse| {
+        for transaction in &mut response.transaction_states {
             transaction
                 .topics
                 .retain(|topic| describing.may_describe(&topic.topic));

@@ -46,7 +46,7 @@ pub(super) fn handle(
             ..DescribeUserScramCredentialsResult::default()
         };
         let users = users.into_iter().filter(|_| names_users);
-        return caller.answer(&DescribeUserScramCredentialsResponse {
+        return caller.respond(&DescribeUserScramCredentialsResponse {
             error_code: code.code(),
             error_message: None,
             results: users.map(refused).collect(),
@@ -56,7 +56,7 @@ pub(super) fn handle(
     let results = users
         .into_iter()
         .map(|(user, twice)| describe(&image, user, twice));
-    caller.answer(&DescribeUserScramCredentialsResponse {
+    caller.respond(&DescribeUserScramCredentialsResponse {
         results: results.collect(),
         ..DescribeUserScramCredentialsResponse::default()
     })

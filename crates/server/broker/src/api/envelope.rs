@@ -24,7 +24,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let refuse = |code: ErrorCode| {
-        caller.answer(&EnvelopeResponse {
+        caller.respond(&EnvelopeResponse {
             error_code: code.code(),
             ..EnvelopeResponse::default()
         })

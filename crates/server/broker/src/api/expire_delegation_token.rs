@@ -17,7 +17,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if !may_ask_for_tokens(&broker.view, caller) {
-        return caller.answer(&ExpireDelegationTokenResponse {
+        return caller.respond(&ExpireDelegationTokenResponse {
             error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
             expiry_timestamp_ms: -1,
             ..ExpireDelegationTokenResponse::default()

@@ -18,7 +18,7 @@ use milena_protocol::fetch_response::{
 use milena_protocol::{FetchRequest, FetchResponse, Records, Str};
 use milena_raft::RaftRequest;
 use milena_replica::{
-    FetchNote, Isolation, Offsets, PartitionRead, ReadAnswer, ReadFrom, ReadRefused,
+    FetchNote, Isolation, Offsets, PartitionRead, ReadResult, ReadFrom, ReadRefused,
 };
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
@@ -61,7 +61,7 @@ pub(super) fn handle(
     let context = match sessions.open(&request, caller.version(), owner, caller.now.mono) {
         Ok(context) => context,
         Err(code) => {
-            return caller.answer(&FetchResponse {
+            return caller.respond(&FetchResponse {
                 error_code: code.code(),
                 ..FetchResponse::default()
             });
@@ -96,12 +96,12 @@ pub(super) fn handle(
         remote: remote.clone(),
     };
     if caller.to.throttle_time_ms > 0 {
-        return fetch.empty_answer(&broker.waiting, caller.to);
+        return fetch.empty_response(&broker.waiting, caller.to);
     }
     let attempt = fetch.attempt(&broker.waiting, Look::First, out);
     let wait = fetch.wait_max(&attempt, request.max_wait_ms);
-    if wait.is_zero() || fetch.context.is_empty() || fetch.is_answered_by(&attempt) {
-        return fetch.answer(&broker.waiting, attempt);
+    if wait.is_zero() || fetch.context.is_empty() || fetch.is_satisfied_by(&attempt) {
+        return fetch.respond(&broker.waiting, attempt);
     }
     let deadline = caller.now.mono + wait;
     let (of, causes) = (Some(caller.to.connection), fetch.causes(&broker.view));
@@ -221,7 +221,7 @@ impl Parked for Fetch {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         let attempt = self.attempt(place.waiting, Look::Again, out);
         let is_expedited = self.reader.expedited_at(place.waiting) != self.expedited_at;
-        if (place.expired || is_expedited || self.is_answered_by(&attempt)) && place.leave() {
+        if (place.expired || is_expedited || self.is_satisfied_by(&attempt)) && place.leave() {
             if place.expired {
                 let waits = &place.waiting.partitions.view.counts.waits;
                 match self.reader {
@@ -230,7 +230,7 @@ impl Parked for Fetch {
                     Reader::Follower(..) => waits.expired_follower_fetches.one(),
                 }
             }
-            let reply = self.answer(place.waiting, attempt);
+            let reply = self.respond(place.waiting, attempt);
             out.replies.push((self.caller.to, reply));
         }
     }
@@ -249,7 +249,7 @@ struct Attempt {
     read: Vec<Arc<Hosted>>,
     bytes: usize,
     /// An error or a diverging epoch is returned immediately.
-    must_answer: bool,
+    must_respond: bool,
     /// The reads from remote storage, with their sizes.
     remote: Vec<(Arc<Hosted>, ReadKey, usize)>,
     /// The most bytes that pending remote reads will return. They limit further remote reads, but not local ones.
@@ -279,9 +279,9 @@ impl Fetch {
     }
 
     /// Whether the attempt is enough to complete the fetch.
-    fn is_answered_by(&self, attempt: &Attempt) -> bool {
+    fn is_satisfied_by(&self, attempt: &Attempt) -> bool {
         let min_bytes = self.min_bytes.max(usize::from(attempt.waits_for_remote));
-        attempt.must_answer || attempt.bytes >= min_bytes
+        attempt.must_respond || attempt.bytes >= min_bytes
     }
 
     fn wait_max(&self, attempt: &Attempt, max_wait_ms: i32) -> Duration {
@@ -340,19 +340,19 @@ impl Fetch {
             let mut next_read = NextRead::Always;
             let read = found.and_then(|found| Ok((one.read(&found, out)?, found.hosted)));
             let data = match read {
-                Ok((Read::Here(answer, next), hosted)) => {
+                Ok((Read::Here(result, next), hosted)) => {
                     next_read = next;
                     attempt.has_backlog |= next == NextRead::Backlog;
-                    attempt.take(partition, answer, hosted)
+                    attempt.take(partition, result, hosted)
                 }
-                Ok((Read::Remote(answer, read), hosted)) => {
+                Ok((Read::Remote(result, read), hosted)) => {
                     let bytes_max = asked.wanted.max_bytes.max(0) as usize;
-                    attempt.take_remote(partition, answer, read, bytes_max, hosted)
+                    attempt.take_remote(partition, result, read, bytes_max, hosted)
                 }
                 Ok((Read::Moved(log_start), _)) => attempt.moved(partition, log_start),
                 Ok((Read::At(replica, offsets), _)) => attempt.send_to(partition, replica, offsets),
                 Err(code) => {
-                    attempt.must_answer = true;
+                    attempt.must_respond = true;
                     error_data(partition, code)
                 }
             };
@@ -365,7 +365,7 @@ impl Fetch {
     }
 
     /// Builds the response. It is empty if the data would exceed the consumer's quota.
-    fn answer(&self, waiting: &Waiting, attempt: Attempt) -> Reply {
+    fn respond(&self, waiting: &Waiting, attempt: Attempt) -> Reply {
         let quotas = &waiting.partitions.view.quotas;
         let counted = self.share.as_ref().map(|share| {
             let bytes = attempt.bytes;
@@ -376,19 +376,19 @@ impl Fetch {
             ..self.caller.to
         };
         match counted {
-            None => self.whole_answer(self.caller.to, attempt),
-            Some(Ok(ms)) => self.whole_answer(held_back(ms), attempt),
-            Some(Err(ms)) => self.empty_answer(waiting, held_back(ms)),
+            None => self.full_response(self.caller.to, attempt),
+            Some(Ok(ms)) => self.full_response(held_back(ms), attempt),
+            Some(Err(ms)) => self.empty_response(waiting, held_back(ms)),
         }
     }
 
     /// Consumers accept an empty response only when throttled, because a session must start with a full response.
-    fn empty_answer(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
+    fn empty_response(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
         let response = FetchResponse {
             session_id: waiting.sessions.say_nothing(&self.context),
             ..FetchResponse::default()
         };
-        to.answer(&response, Vec::new())
+        to.respond(&response, Vec::new())
     }
 
     /// Updates the metrics for outgoing bytes.
@@ -404,7 +404,7 @@ impl Fetch {
         }
     }
 
-    fn whole_answer(&self, to: ReplyTo, attempt: Attempt) -> Reply {
+    fn full_response(&self, to: ReplyTo, attempt: Attempt) -> Reply {
         self.count(&attempt);
         let mut results = attempt.results;
         self.context.tell(&mut results);
@@ -428,7 +428,7 @@ impl Fetch {
             responses,
             ..FetchResponse::default()
         };
-        to.answer(&response, attempt.slices)
+        to.respond(&response, attempt.slices)
     }
 }
 
@@ -452,8 +452,8 @@ struct One<'a> {
 
 /// The result of reading one partition.
 enum Read {
-    Here(ReadAnswer, NextRead),
-    Remote(ReadAnswer, RemoteRead),
+    Here(ReadResult, NextRead),
+    Remote(ReadResult, RemoteRead),
     /// The follower has to start from remote storage, with this log start offset.
     Moved(Offset),
     /// The preferred read replica.
@@ -479,7 +479,7 @@ impl One<'_> {
                     Err(ReadRefused::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
                         Ok(Read::Moved(hosted.partition.offsets().log_start))
                     }
-                    read => read.map(|(answer, next)| Read::Here(answer, next)),
+                    read => read.map(|(result, next)| Read::Here(result, next)),
                 }
             }
             Reader::Consumer {
@@ -531,18 +531,18 @@ impl One<'_> {
         };
         let local = |wanted| found.permit.read(&found.hosted.partition, wanted);
         Ok(match self.fetch.remote.read(read, local, out)? {
-            (answer, Some(remote)) => Read::Remote(answer, remote),
-            (answer, None) => {
-                let next = self.next_read(&answer);
-                Read::Here(answer, next)
+            (result, Some(remote)) => Read::Remote(result, remote),
+            (result, None) => {
+                let next = self.next_read(&result);
+                Read::Here(result, next)
             }
         })
     }
 
-    fn next_read(&self, answer: &ReadAnswer) -> NextRead {
-        if answer.at_bound {
+    fn next_read(&self, result: &ReadResult) -> NextRead {
+        if result.at_bound {
             NextRead::OnChange
-        } else if answer.slice.is_none() && answer.divergence.is_none() && self.taken > 0 {
+        } else if result.slice.is_none() && result.divergence.is_none() && self.taken > 0 {
             NextRead::Backlog
         } else {
             NextRead::Always
@@ -566,7 +566,7 @@ impl One<'_> {
         found: &HostedPartition<'_>,
         note: &FetchNote,
         out: &mut Outbox,
-    ) -> Result<(ReadAnswer, NextRead), ReadRefused> {
+    ) -> Result<(ReadResult, NextRead), ReadRefused> {
         let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
         let mut wanted = self.whole(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
@@ -580,10 +580,10 @@ impl One<'_> {
         let allowance = throttles.leader_allowance(hosted, note.follower, self.fetch.caller.now);
         wanted.bytes_max = allowance.min(wanted.bytes_max as usize) as u32;
         wanted.at_least_one &= allowance > 0;
-        let answer = match self.look {
+        let result = match self.look {
             Look::Again => permit.read(partition, wanted)?,
             Look::First => {
-                let (answer, noted) =
+                let (result, noted) =
                     permit.read_for_replication(partition, wanted, note, self.fetch.caller.now)?;
                 if noted.high_watermark_moved {
                     self.waiting.high_watermark_moved(id, hosted, out);
@@ -591,21 +591,21 @@ impl One<'_> {
                 if noted.may_join {
                     out.post(InSyncEvent::Look(id));
                 }
-                answer
+                result
             }
         };
-        let bytes = answer
+        let bytes = result
             .slice
             .as_ref()
             .map_or(0, |slice| slice.length as usize);
         throttles.note_read(hosted, bytes, self.fetch.caller.now);
-        let next = match self.next_read(&answer) {
+        let next = match self.next_read(&result) {
             // An out-of-sync follower may become eligible for the ISR without a change of the partition.
             NextRead::OnChange if !partition.is_in_sync(note.follower) => NextRead::NextRequest,
             NextRead::Always | NextRead::Backlog if allowance == 0 => NextRead::AfterThrottle,
             next => next,
         };
-        Ok((answer, next))
+        Ok((result, next))
     }
 }
 
@@ -637,7 +637,7 @@ fn replica_near(
 impl Attempt {
     /// Returns the preferred read replica without any records.
     fn send_to(&mut self, partition: i32, replica: BrokerId, offsets: Offsets) -> PartitionData {
-        self.must_answer = true;
+        self.must_respond = true;
         PartitionData {
             partition_index: partition,
             high_watermark: offsets.high_watermark.0,
@@ -650,7 +650,7 @@ impl Attempt {
     }
 
     fn moved(&mut self, partition: i32, log_start: Offset) -> PartitionData {
-        self.must_answer = true;
+        self.must_respond = true;
         PartitionData {
             log_start_offset: log_start.0,
             ..error_data(partition, ErrorCode::OffsetMovedToTieredStorage)
@@ -660,16 +660,16 @@ impl Attempt {
     fn take_remote(
         &mut self,
         partition: i32,
-        answer: ReadAnswer,
+        result: ReadResult,
         read: RemoteRead,
         bytes_max: usize,
         hosted: Arc<Hosted>,
     ) -> PartitionData {
-        let mut data = self.take(partition, answer, hosted.clone());
+        let mut data = self.take(partition, result, hosted.clone());
         match read {
             RemoteRead::Records(batches) => {
                 // More records follow, but no append would wake a fetch that waits for `min_bytes`.
-                self.must_answer = true;
+                self.must_respond = true;
                 self.remote
                     .push((hosted.clone(), batches.key, batches.bytes.len()));
                 // The response shares the cache's bytes instead of copying them.
@@ -688,14 +688,14 @@ impl Attempt {
         data
     }
 
-    fn take(&mut self, partition: i32, answer: ReadAnswer, hosted: Arc<Hosted>) -> PartitionData {
+    fn take(&mut self, partition: i32, result: ReadResult, hosted: Arc<Hosted>) -> PartitionData {
         let mut data = PartitionData {
             partition_index: partition,
-            high_watermark: answer.high_watermark.0,
-            last_stable_offset: answer.last_stable.0,
-            log_start_offset: answer.log_start.0,
+            high_watermark: result.high_watermark.0,
+            last_stable_offset: result.last_stable.0,
+            log_start_offset: result.log_start.0,
             records: Some(Records::default()),
-            aborted_transactions: answer.aborted.map(|aborted| {
+            aborted_transactions: result.aborted.map(|aborted| {
                 let aborted = aborted.into_iter();
                 aborted
                     .map(|(producer_id, first)| AbortedTransaction {
@@ -706,14 +706,14 @@ impl Attempt {
             }),
             ..PartitionData::default()
         };
-        if let Some(divergence) = answer.divergence {
-            self.must_answer = true;
+        if let Some(divergence) = result.divergence {
+            self.must_respond = true;
             data.diverging_epoch = EpochEndOffset {
                 epoch: divergence.epoch.0,
                 end_offset: divergence.end_offset.0,
             };
         }
-        if let Some(slice) = answer.slice {
+        if let Some(slice) = result.slice {
             self.attach(&mut data, slice, hosted);
         }
         data

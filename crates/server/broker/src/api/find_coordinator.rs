@@ -30,9 +30,9 @@ pub(super) fn handle(
     request: FindCoordinatorRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let answer = answer(&broker.view, caller, &request);
+    let response = build_response(&broker.view, caller, &request);
     let Some(missing) = missing_topic(&broker.view, caller, &request) else {
-        return caller.answer(&answer);
+        return caller.respond(&response);
     };
     // The broker creates the topic on its own behalf, so the client needs no ACL for it.
     create_internal(&broker.view, missing, caller.now, out);
@@ -72,7 +72,7 @@ impl Parked for Search {
         let view = &place.waiting.partitions.view;
         let is_over = place.expired || view.topic_id(self.missing).is_some();
         if is_over && place.leave() {
-            out.reply(self.caller.to, &answer(view, &self.caller, &self.request));
+            out.reply(self.caller.to, &build_response(view, &self.caller, &self.request));
         }
     }
 }
@@ -85,7 +85,7 @@ fn keys<'a>(caller: &Caller, request: &'a FindCoordinatorRequest) -> &'a [Str] {
     }
 }
 
-fn answer(
+fn build_response(
     view: &View,
     caller: &Caller,
     request: &FindCoordinatorRequest,

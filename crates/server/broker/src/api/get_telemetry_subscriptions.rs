@@ -37,7 +37,7 @@ pub(super) fn handle(
         Ok(interest) => interest,
         Err(code) => return caller.refuse(&request, code),
     };
-    caller.answer(&GetTelemetrySubscriptionsResponse {
+    caller.respond(&GetTelemetrySubscriptionsResponse {
         client_instance_id: interest.instance,
         subscription_id: interest.subscription,
         accepted_compression_types: CODECS.map(|codec| codec.id() as i8).into(),

@@ -21,7 +21,7 @@ pub(super) fn handle(
 ) -> Reply {
     let both_or_none = (request.producer_id == -1) == (request.producer_epoch == -1);
     let named = request.transactional_id.as_deref();
-    let refuse = |code| caller.answer(&producer_ids::refused(code));
+    let refuse = |code| caller.respond(&producer_ids::refused(code));
     if let Some(id) = named
         && let Err(code) = caller.need(Operation::Write, Resource::TransactionalId(id))
     {
@@ -37,7 +37,7 @@ pub(super) fn handle(
             broker
                 .waiting
                 .producer_ids
-                .answer_with_fresh(caller.to, out);
+                .respond_with_new_id(caller.to, out);
         } else {
             return refuse(ErrorCode::ClusterAuthorizationFailed);
         }

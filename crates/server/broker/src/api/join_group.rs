@@ -20,7 +20,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        return caller.answer(&join_refusal(code, caller.version()));
+        return caller.respond(&join_refusal(code, caller.version()));
     }
     to_coordinator(Post::Groups, caller, request, Amends::default(), out)
 }

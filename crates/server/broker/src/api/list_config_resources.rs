@@ -46,7 +46,7 @@ pub(super) fn handle(
             resource_type: kind,
         })
     });
-    caller.answer(&ListConfigResourcesResponse {
+    caller.respond(&ListConfigResourcesResponse {
         config_resources: rows.collect(),
         ..ListConfigResourcesResponse::default()
     })

@@ -21,9 +21,9 @@ pub(super) fn handle(
     let mut amends = Amends::default();
     if !caller.may(Operation::Describe, Resource::Cluster) {
         let caller = caller.clone();
-        amends.add(move |answer: &mut ListGroupsResponse| {
+        amends.add(move |response: &mut ListGroupsResponse| {
             let sees = |group: &str| caller.may(Operation::Describe, Resource::Group(group));
-            answer.groups.retain(|group| sees(&group.group_id));
+            response.groups.retain(|group| sees(&group.group_id));
         });
     }
     to_coordinator(Post::Groups, caller, request, amends, out)

@@ -75,7 +75,7 @@ pub(super) fn handle(
         ..ListOffsetsResponse::default()
     };
     if searches.is_empty() {
-        return caller.answer(&response);
+        return caller.respond(&response);
     }
     park(broker, caller, response, searches, request.timeout_ms, out);
     Reply::Parked
@@ -246,18 +246,18 @@ fn response_of(
             ErrorCode::KafkaStorageError
         }
     })?;
-    let mut answer = ListOffsetsPartitionResponse {
+    let mut response = ListOffsetsPartitionResponse {
         partition_index,
         ..ListOffsetsPartitionResponse::default()
     };
     if let Some(found) = found {
-        answer.offset = found.offset.0;
-        answer.timestamp = found.timestamp.0;
+        response.offset = found.offset.0;
+        response.timestamp = found.timestamp.0;
         if caller.version() >= 4 {
-            answer.leader_epoch = found.epoch.0;
+            response.leader_epoch = found.epoch.0;
         }
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn refused(index: i32, code: ErrorCode) -> ListOffsetsPartitionResponse {

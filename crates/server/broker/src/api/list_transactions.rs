@@ -21,9 +21,9 @@ pub(super) fn handle(
     let mut amends = Amends::default();
     if caller.authorizer.is_some() {
         let caller = caller.clone();
-        amends.add(move |answer: &mut ListTransactionsResponse| {
+        amends.add(move |response: &mut ListTransactionsResponse| {
             let sees = |id: &str| caller.may(Operation::Describe, Resource::TransactionalId(id));
-            answer
+            response
                 .transaction_states
                 .retain(|state| sees(&state.transactional_id));
         });

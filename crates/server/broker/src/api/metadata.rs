@@ -57,14 +57,14 @@ pub(super) fn handle(
             seen.map(|topic| view.topic(topic)).collect()
         }
         Some(wanted) => {
-            let mut answered = BTreeSet::new();
+            let mut returned = BTreeSet::new();
             // Duplicates are dropped first, because each row lists all partitions of its topic.
             let mut asked = BTreeSet::new();
             let distinct = wanted
                 .iter()
                 .filter(|&topic| asked.insert(identity(&image, topic)));
             let rows = distinct.map(|topic| view.wanted(topic));
-            rows.filter(|row| answered.insert((row.name.clone(), row.topic_id)))
+            rows.filter(|row| returned.insert((row.name.clone(), row.topic_id)))
                 .inspect(|row| missing.extend(missing_name(row)))
                 .collect()
         }
@@ -75,7 +75,7 @@ pub(super) fn handle(
         make_for(&broker.view, caller, request, Arc::new(Unheard), out);
     }
     let cluster_asked = request.include_cluster_authorized_operations;
-    caller.answer(&MetadataResponse {
+    caller.respond(&MetadataResponse {
         brokers: view.brokers(),
         cluster_id: Some(broker.view.settings.cluster_id.to_owned().into()),
         controller_id: broker.view.any_alive_broker(&image),
@@ -116,7 +116,7 @@ fn refuse_ids(caller: &Caller, wanted: &[MetadataRequestTopic]) -> Option<Reply>
         topic_id: topic.topic_id,
         ..MetadataResponseTopic::default()
     };
-    Some(caller.answer(&MetadataResponse {
+    Some(caller.respond(&MetadataResponse {
         topics: wanted.iter().map(refused).collect(),
         ..MetadataResponse::default()
     }))

@@ -36,20 +36,20 @@ pub(super) fn handle(
         Ok(amends) => amends,
         Err(code) => return caller.refuse(&request, code),
     };
-    amends.add(move |answer: &mut OffsetDeleteResponse| log_deleted(&group, answer, &by));
+    amends.add(move |response: &mut OffsetDeleteResponse| log_deleted(&group, response, &by));
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-fn log_deleted(group: &str, answer: &OffsetDeleteResponse, by: &str) {
+fn log_deleted(group: &str, response: &OffsetDeleteResponse, by: &str) {
     let is_deleted = |topic: &&OffsetDeleteResponseTopic| {
         topic
             .partitions
             .iter()
             .any(|partition| partition.error_code == 0)
     };
-    let topics = answer.topics.iter().filter(is_deleted);
+    let topics = response.topics.iter().filter(is_deleted);
     let names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
-    if answer.error_code == 0 && !names.is_empty() {
+    if response.error_code == 0 && !names.is_empty() {
         info!(
             "offsets of group {group} were deleted: {} ({by})",
             named_of(&names)

@@ -33,7 +33,7 @@ pub(super) fn handle(
         if caller.version() < 8
             && let Err(code) = need(&request.group_id)
         {
-            return caller.answer(&refused(&request, caller.version(), code));
+            return caller.respond(&refused(&request, caller.version(), code));
         }
         let hidden = request
             .groups
@@ -48,23 +48,23 @@ pub(super) fn handle(
         let whole: BTreeSet<Str> = whole.map(|group| group.group_id.clone()).collect();
         let asks_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
-        amends.add(move |answer: &mut OffsetFetchResponse| {
-            hide_topics(&view, &caller, answer, asks_all, &whole);
-            answer.groups.extend(hidden);
+        amends.add(move |response: &mut OffsetFetchResponse| {
+            hide_topics(&view, &caller, response, asks_all, &whole);
+            response.groups.extend(hidden);
         });
     }
     if request.include_lag_history {
         let (broker, now) = (broker.clone(), caller.now);
-        amends.add_with(move |answer, out| add_lag_history(&broker, answer, now, out));
+        amends.add_with(move |response, out| add_lag_history(&broker, response, now, out));
     }
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
 /// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic
 /// that is listed repeatedly gets it once.
-fn add_lag_history(broker: &Broker, answer: &mut OffsetFetchResponse, now: Now, out: &mut Outbox) {
+fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now, out: &mut Outbox) {
     let mut told = BTreeSet::new();
-    for group in &mut answer.groups {
+    for group in &mut response.groups {
         for topic in &mut group.topics {
             let name = broker.view.topic_name(topic.topic_id);
             let name = name.unwrap_or_else(|| topic.name.clone());
@@ -104,7 +104,7 @@ fn refused(request: &OffsetFetchRequest, version: i16, code: ErrorCode) -> Offse
 fn hide_topics(
     view: &View,
     caller: &Caller,
-    answer: &mut OffsetFetchResponse,
+    response: &mut OffsetFetchResponse,
     asks_all: bool,
     whole: &BTreeSet<Str>,
 ) {
@@ -124,10 +124,10 @@ fn hide_topics(
             })
         };
     }
-    hide!(answer.topics, asks_all, |_: &OffsetFetchResponseTopic| {
+    hide!(response.topics, asks_all, |_: &OffsetFetchResponseTopic| {
         Uuid::ZERO
     });
-    for group in &mut answer.groups {
+    for group in &mut response.groups {
         let asks_all = whole.contains(&group.group_id);
         hide!(
             group.topics,

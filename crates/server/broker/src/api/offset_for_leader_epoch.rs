@@ -40,7 +40,7 @@ pub(super) fn handle(
             partitions: partitions.collect(),
         }
     });
-    caller.answer(&OffsetForLeaderEpochResponse {
+    caller.respond(&OffsetForLeaderEpochResponse {
         topics: topics.collect(),
         ..OffsetForLeaderEpochResponse::default()
     })

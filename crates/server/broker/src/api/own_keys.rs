@@ -98,8 +98,8 @@ pub(super) fn redirect(
     };
     request.resources.retain(is_asked);
     let is_added = add_to_all_brokers(request, moved);
-    amends.add(move |answer: &mut IncrementalAlterConfigsResponse| {
-        tell_owners(answer, asked, is_added);
+    amends.add(move |response: &mut IncrementalAlterConfigsResponse| {
+        tell_owners(response, asked, is_added);
     });
     amends
 }
@@ -232,20 +232,20 @@ fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
 
 /// Copies the result of the cluster-wide resource to the groups and topics.
 fn tell_owners(
-    answer: &mut IncrementalAlterConfigsResponse,
+    response: &mut IncrementalAlterConfigsResponse,
     asked: OwnKeyResources,
     is_added: bool,
 ) {
-    let all = answer.responses.iter().position(|response| {
+    let all = response.responses.iter().position(|response| {
         response.resource_type == ConfigResource::BROKER && response.resource_name.is_empty()
     });
     let all = match (all, is_added) {
-        (Some(at), true) => Some(answer.responses.remove(at)),
-        (Some(at), false) => Some(answer.responses[at].clone()),
+        (Some(at), true) => Some(response.responses.remove(at)),
+        (Some(at), false) => Some(response.responses[at].clone()),
         (None, _) => None,
     };
     let mut places = BTreeMap::new();
-    for (place, response) in answer.responses.iter().enumerate() {
+    for (place, response) in response.responses.iter().enumerate() {
         places
             .entry((response.resource_type, response.resource_name.clone()))
             .or_insert(place);
@@ -253,7 +253,7 @@ fn tell_owners(
     for (resource, has_more) in asked {
         let already = places
             .get(&resource)
-            .map(|&place| &mut answer.responses[place]);
+            .map(|&place| &mut response.responses[place]);
         let (resource_type, resource_name) = resource;
         let (error_code, error_message) = match (has_more, &all) {
             (Err((code, why)), _) => (code.code(), Some(why.into())),
@@ -269,7 +269,7 @@ fn tell_owners(
         match already {
             Some(response) if told.error_code != 0 => *response = told,
             Some(_) => {}
-            None => answer.responses.push(told),
+            None => response.responses.push(told),
         }
     }
 }
@@ -315,7 +315,7 @@ pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigs
     });
     let mut amends = Amends::default();
     if !refused.is_empty() {
-        amends.add(|answer: &mut AlterConfigsResponse| answer.responses.extend(refused));
+        amends.add(|response: &mut AlterConfigsResponse| response.responses.extend(refused));
     }
     amends
 }

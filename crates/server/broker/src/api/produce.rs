@@ -180,7 +180,7 @@ impl Deferred for HeldProduce {
                 None => Err(ErrorCode::UnknownServerError.into()),
             };
             response.responses[topic].partition_responses[partition] =
-                produce.answer(index, result);
+                produce.partition_response(index, result);
         }
         match produce.finish(response, timeout, out) {
             Reply::Parked => {}
@@ -245,7 +245,7 @@ impl<'a> Produce<'a> {
             };
         }
         if self.pending.is_empty() {
-            return self.caller.answer(&response);
+            return self.caller.respond(&response);
         }
         let causes = self.pending.iter().map(|p| Cause::Partition(p.partition));
         let causes = causes.collect();
@@ -304,7 +304,7 @@ impl<'a> Produce<'a> {
             .map(|(partition, data)| {
                 let index = data.index;
                 match self.partition((place, partition), found, data, out) {
-                    Outcome::Done(result) => self.answer(index, result),
+                    Outcome::Done(result) => self.partition_response(index, result),
                     Outcome::AwaitsVerification(hosted, id, batch, guard) => {
                         self.held.push(HeldBatch {
                             place: (place, partition),
@@ -483,7 +483,7 @@ impl<'a> Produce<'a> {
         }
     }
 
-    fn answer(
+    fn partition_response(
         &mut self,
         index: i32,
         result: Result<Appended, Refusal>,

@@ -45,7 +45,7 @@ pub(super) fn handle(
                     caller.named()
                 );
             }
-            caller.answer(&PushTelemetryResponse::default())
+            caller.respond(&PushTelemetryResponse::default())
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     if !may_ask_for_tokens(&broker.view, caller) {
-        return caller.answer(&RenewDelegationTokenResponse {
+        return caller.respond(&RenewDelegationTokenResponse {
             error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
             expiry_timestamp_ms: -1,
             ..RenewDelegationTokenResponse::default()

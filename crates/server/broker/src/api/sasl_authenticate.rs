@@ -2,7 +2,7 @@
 //! v2: flexible.
 
 use bytes::Bytes;
-use milena_auth::Answer;
+use milena_auth::AuthResult;
 use milena_base::ErrorCode;
 use milena_connection::Frame;
 use milena_protocol::{Message, SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -27,19 +27,19 @@ pub(super) fn handle(
     let early = broker.view.early_users(caller.listener);
     let security = early.unwrap_or(&image.security);
     match session.authenticate(&request.auth_bytes, security, caller.now) {
-        Answer::Illegal => refuse_state(caller),
-        Answer::Next(message, _) if is_raw => Reply::Now(Frame::raw(&message)),
-        Answer::Next(auth_bytes, session_lifetime_ms) => caller.answer(&SaslAuthenticateResponse {
+        AuthResult::Illegal => refuse_state(caller),
+        AuthResult::Next(message, _) if is_raw => Reply::Now(Frame::raw(&message)),
+        AuthResult::Next(auth_bytes, session_lifetime_ms) => caller.respond(&SaslAuthenticateResponse {
             auth_bytes,
             session_lifetime_ms,
             ..SaslAuthenticateResponse::default()
         }),
         // Raw SASL frames cannot carry an error, so the connection is just closed.
-        Answer::Refused(why) if is_raw => {
+        AuthResult::Refused(why) if is_raw => {
             let why = format!("authentication failed: {why}");
-            answer_late(broker, caller, Reply::Close(why), out)
+            delay_reply(broker, caller, Reply::Close(why), out)
         }
-        Answer::Refused(why) => {
+        AuthResult::Refused(why) => {
             let body = SaslAuthenticateResponse {
                 error_code: ErrorCode::SaslAuthenticationFailed.code(),
                 error_message: Some(why.into()),
@@ -61,7 +61,7 @@ fn refuse_state(caller: &Caller) -> Reply {
     } else {
         "This listener does not use SASL: do not send SaslAuthenticate"
     };
-    caller.answer(&SaslAuthenticateResponse {
+    caller.respond(&SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
         error_message: Some(why.into()),
         ..SaslAuthenticateResponse::default()
@@ -76,14 +76,14 @@ pub(super) fn refuse_late<M: Message>(
     body: &M,
     out: &mut Outbox,
 ) -> Reply {
-    let mut reply = caller.answer(body);
+    let mut reply = caller.respond(body);
     if let Reply::Now(frame) = &mut reply {
         frame.ends = true;
     }
-    answer_late(broker, caller, reply, out)
+    delay_reply(broker, caller, reply, out)
 }
 
-fn answer_late(broker: &Broker, caller: &Caller, reply: Reply, out: &mut Outbox) -> Reply {
+fn delay_reply(broker: &Broker, caller: &Caller, reply: Reply, out: &mut Outbox) -> Reply {
     let delay = caller.session.as_ref().map(|session| session.delay());
     let delay = delay.unwrap_or_default();
     if delay.is_zero() {

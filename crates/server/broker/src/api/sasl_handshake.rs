@@ -19,19 +19,19 @@ pub(super) fn handle(
     request: SaslHandshakeRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let answer = |code: ErrorCode, mechanisms| SaslHandshakeResponse {
+    let response = |code: ErrorCode, mechanisms| SaslHandshakeResponse {
         error_code: code.code(),
         mechanisms,
     };
     let Some(session) = &caller.session else {
-        return caller.answer(&answer(ErrorCode::IllegalSaslState, Vec::new()));
+        return caller.respond(&response(ErrorCode::IllegalSaslState, Vec::new()));
     };
     let mechanisms = || session.mechanisms().map(Str::copy).collect();
     match session.handshake(&request.mechanism, caller.version(), caller.now.mono) {
-        Handshake::Begun => caller.answer(&answer(ErrorCode::None, mechanisms())),
-        Handshake::Illegal => caller.answer(&answer(ErrorCode::IllegalSaslState, Vec::new())),
+        Handshake::Begun => caller.respond(&response(ErrorCode::None, mechanisms())),
+        Handshake::Illegal => caller.respond(&response(ErrorCode::IllegalSaslState, Vec::new())),
         Handshake::Unsupported => {
-            let body = answer(ErrorCode::UnsupportedSaslMechanism, mechanisms());
+            let body = response(ErrorCode::UnsupportedSaslMechanism, mechanisms());
             refuse_late(broker, caller, &body, out)
         }
     }

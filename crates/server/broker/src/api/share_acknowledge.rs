@@ -38,7 +38,7 @@ pub(super) fn handle(
     let member = match checked {
         Ok(member) => member,
         Err((code, why)) => {
-            return caller.answer(&ShareAcknowledgeResponse {
+            return caller.respond(&ShareAcknowledgeResponse {
                 error_code: code.code(),
                 error_message: why.map(Into::into),
                 ..ShareAcknowledgeResponse::default()
@@ -66,7 +66,7 @@ pub(super) fn handle(
         if let Some(member) = leaves {
             broker_then.shares.leave(&member, now, out);
         }
-        let mut response = answer(&broker_then.view, listener, &results);
+        let mut response = build_response(&broker_then.view, listener, &results);
         response.acquisition_lock_timeout_ms = lock_ms;
         out.reply(to, &response);
     };
@@ -75,7 +75,7 @@ pub(super) fn handle(
     Reply::Parked
 }
 
-fn answer(view: &View, listener: usize, results: &PartitionErrors) -> ShareAcknowledgeResponse {
+fn build_response(view: &View, listener: usize, results: &PartitionErrors) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse::default();
     let mut places = BTreeMap::new();
     for (id, code) in results {

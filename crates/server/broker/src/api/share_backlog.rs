@@ -51,7 +51,7 @@ pub(super) fn handle(
         ..DescribeProducersResponse::default()
     };
     if asked.is_empty() {
-        return caller.answer(&response);
+        return caller.respond(&response);
     }
     let gather = Arc::new(Gather {
         to: caller.to,

@@ -109,7 +109,7 @@ fn wait(request: &ShareFetchRequest) -> Duration {
 }
 
 fn refuse(caller: &Caller, code: ErrorCode, why: Option<&'static str>) -> Reply {
-    caller.answer(&ShareFetchResponse {
+    caller.respond(&ShareFetchResponse {
         error_code: code.code(),
         error_message: why.map(Into::into),
         ..ShareFetchResponse::default()
@@ -220,7 +220,7 @@ impl Fetch {
             ..to
         };
         let group = member.group.clone();
-        let answer = Answering {
+        let respond = Responder {
             broker,
             to,
             listener,
@@ -230,19 +230,19 @@ impl Fetch {
             lock_ms: shares.rules(&group).lock_ms(),
         };
         if is_idle || to.throttle_time_ms > 0 {
-            return answer.send(ShareFetchResult::default(), now, out);
+            return respond.send(ShareFetchResult::default(), now, out);
         }
         let home = shares.clone();
-        let answer = Box::new(move |found, now, out: &mut Outbox| {
+        let respond = Box::new(move |found, now, out: &mut Outbox| {
             home.take_back_if_gone(&member, connection, &found, now, out);
-            answer.send(found, now, out);
+            respond.send(found, now, out);
         });
-        shares.fetch(&group, &partitions, wanted, answer, now, out);
+        shares.fetch(&group, &partitions, wanted, respond, now, out);
     }
 }
 
 /// The parts of the response other than the records.
-struct Answering {
+struct Responder {
     broker: Broker,
     to: ReplyTo,
     listener: usize,
@@ -252,7 +252,7 @@ struct Answering {
     lock_ms: i32,
 }
 
-impl Answering {
+impl Responder {
     fn send(self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
         let mut to = self.to;
         if let Some(share) = &self.share {
@@ -310,7 +310,7 @@ impl Answering {
         for (id, code) in &self.results {
             places.partition(&mut response, *id).acknowledge_error_code = code.code();
         }
-        out.replies.push((to, to.answer(&response, slices)));
+        out.replies.push((to, to.respond(&response, slices)));
     }
 }
 

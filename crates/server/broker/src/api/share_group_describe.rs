@@ -2,7 +2,7 @@
 
 use milena_base::ErrorCode;
 use milena_protocol::share_group_describe_response::DescribedGroup;
-use milena_protocol::{Answer, ShareGroupDescribeRequest, Str};
+use milena_protocol::{Failable, ShareGroupDescribeRequest, Str};
 
 use super::group_acls::{Described, UNSEEN_TOPICS, authorize_describe};
 use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Once};
 
 use milena_base::ErrorCode;
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_group::StreamsHeartbeat;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::Topology;
@@ -44,7 +44,7 @@ pub(super) fn handle(
     if let Some(topology) = &request.topology
         && let Err((code, why)) = check(caller, topology)
     {
-        return caller.answer(&StreamsGroupHeartbeatResponse {
+        return caller.respond(&StreamsGroupHeartbeatResponse {
             error_message: why.map(Str::from),
             ..request.refusal(code)
         });
@@ -52,8 +52,8 @@ pub(super) fn handle(
     say_if_kept_back(broker, &SAID, "a streams group", &request.group_id);
     let mut amends = Amends::default();
     let (view, asking) = (broker.view.clone(), caller.clone());
-    amends.add_with(move |answer: &mut StreamsHeartbeat, out| {
-        make_missing(&view, &asking, answer, out);
+    amends.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {
+        make_missing(&view, &asking, heartbeat, out);
     });
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
@@ -85,10 +85,10 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
 fn make_missing(
     view: &Arc<View>,
     caller: &Caller,
-    answer: &mut StreamsHeartbeat,
+    heartbeat: &mut StreamsHeartbeat,
     out: &mut Outbox,
 ) {
-    let missing = std::mem::take(&mut answer.missing);
+    let missing = std::mem::take(&mut heartbeat.missing);
     if missing.is_empty() {
         return;
     }
@@ -98,7 +98,7 @@ fn make_missing(
     if !refused.is_empty() {
         let names = refused.join(", ");
         return add_detail(
-            answer,
+            heartbeat,
             &format!("Unauthorized to CREATE on topics {names}."),
         );
     }
@@ -113,15 +113,15 @@ fn make_missing(
             more => format!(" and {more} more"),
         };
         let shown = troubles[..troubles.len().min(TROUBLES_SHOWN)].join(", ");
-        add_detail(answer, &format!("Creation failed: {shown}{more}."));
+        add_detail(heartbeat, &format!("Creation failed: {shown}{more}."));
     }
     if let Some(request) = creation_of(view, missing, caller.now) {
         make_for(view, caller, request, Arc::new(Made(view.clone())), out);
     }
 }
 
-fn add_detail(answer: &mut StreamsHeartbeat, detail: &str) {
-    let statuses = answer.response.status.iter_mut().flatten();
+fn add_detail(heartbeat: &mut StreamsHeartbeat, detail: &str) {
+    let statuses = heartbeat.response.status.iter_mut().flatten();
     for status in statuses.filter(|status| status.status_code == MISSING_INTERNAL_TOPICS) {
         status.status_detail = format!("{}; {detail}", status.status_detail).into();
     }
@@ -137,8 +137,8 @@ impl fmt::Debug for Made {
 }
 
 impl Then for Made {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
-        let ControllerAnswer::CreateTopics(body) = answer else {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        let ControllerResponse::CreateTopics(body) = response else {
             return;
         };
         let passes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);

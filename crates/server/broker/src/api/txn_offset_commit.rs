@@ -114,8 +114,8 @@ impl AwaitsVerification for HeldCommit {
             Some(ErrorCode::NetworkException) => ErrorCode::CoordinatorLoadInProgress,
             Some(error) => error,
         };
-        let mut answer = asked.request.refusal(error);
-        asked.amends.apply(&mut answer, out);
-        out.reply(asked.caller.to, &answer);
+        let mut response = asked.request.refusal(error);
+        asked.amends.apply(&mut response, out);
+        out.reply(asked.caller.to, &response);
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn handle(
             "{feature} must stay 0 until the migration from ZooKeeper is finalized: run kafka-cluster.sh \
              finalize-migration"
         );
-        return caller.answer(&UpdateFeaturesResponse {
+        return caller.respond(&UpdateFeaturesResponse {
             error_code: ErrorCode::InvalidUpdateVersion.code(),
             error_message: Some(Str::from(why)),
             ..UpdateFeaturesResponse::default()

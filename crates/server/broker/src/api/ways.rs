@@ -4,7 +4,7 @@
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Uuid};
 use milena_config::SecurityProtocol;
-use milena_controller::{ControllerAnswer, ControllerRequest, RequestContext};
+use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
 use milena_coordinator as coordinator;
 use milena_protocol::{Refuse, Request, Str};
 use milena_raft::RaftRequest;
@@ -163,17 +163,17 @@ pub(super) fn topic_right(
 }
 
 /// Removes the entries that `right` denies from a request, and adds their errors to the response. `asked` and
-/// `answered` select the lists in the request and the response.
+/// `results` select the lists in the request and the response.
 pub(super) fn refuse_some<Q: Refuse, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
     asked: fn(&mut Q) -> &mut Vec<I>,
-    answered: fn(&mut Q::Response) -> &mut Vec<A>,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
     amends: &mut Amends,
 ) {
     let refusal = |request: Q, code| request.refusal(code);
-    refuse_some_by(caller, request, asked, answered, refusal, right, amends);
+    refuse_some_by(caller, request, asked, results, refusal, right, amends);
 }
 
 /// Like `refuse_some`, for requests that the controller handles.
@@ -181,18 +181,18 @@ pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
     asked: fn(&mut Q) -> &mut Vec<I>,
-    answered: fn(&mut Q::Response) -> &mut Vec<A>,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
     amends: &mut Amends,
 ) where
     Q: Request + Into<ControllerRequest>,
-    Q::Response: TryFrom<ControllerAnswer>,
+    Q::Response: TryFrom<ControllerResponse>,
 {
     let refusal = |request: Q, code| {
         let refused = request.into().refused(code, caller.version());
         Q::Response::try_from(refused).unwrap_or_default()
     };
-    refuse_some_by(caller, request, asked, answered, refusal, right, amends);
+    refuse_some_by(caller, request, asked, results, refusal, right, amends);
 }
 
 /// Like `refuse_some`, with an API-specific error response.
@@ -200,7 +200,7 @@ pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
     asked: fn(&mut Q) -> &mut Vec<I>,
-    answered: fn(&mut Q::Response) -> &mut Vec<A>,
+    results: fn(&mut Q::Response) -> &mut Vec<A>,
     refusal: impl Fn(Q, ErrorCode) -> Q::Response,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
     amends: &mut Amends,
@@ -215,9 +215,9 @@ pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
             Err(code) => {
                 let mut alone = Q::default();
                 asked(&mut alone).push(item);
-                refused.append(answered(&mut refusal(alone, code)));
+                refused.append(results(&mut refusal(alone, code)));
             }
         }
     }
-    amends.add(move |answer: &mut Q::Response| answered(answer).extend(refused));
+    amends.add(move |response: &mut Q::Response| results(response).extend(refused));
 }

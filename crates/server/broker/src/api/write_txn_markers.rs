@@ -36,7 +36,7 @@ pub(super) fn handle(
     let topics = request.markers.iter().flat_map(|marker| &marker.topics);
     let missing: usize = topics.map(|topic| topic.partition_indexes.len()).sum();
     if missing == 0 {
-        return caller.answer(&WriteTxnMarkersResponse::default());
+        return caller.respond(&WriteTxnMarkersResponse::default());
     }
     let gather = Arc::new(Gather::new(caller.to, ids, missing));
     for (index, entry) in request.markers.iter().enumerate() {

@@ -6,12 +6,12 @@ use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
 use crate::events::caller::{Amends, ClientRequest};
-use crate::events::coordinators::{AnswerTo, DispatcherOf, Kind, ToCoordinator};
+use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, ToCoordinator};
 
 impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
     fn ask(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let to = self.caller.to;
-        ask::<K, R>(*self, |amends| AnswerTo::Client(to, amends), dispatcher, now);
+        ask::<K, R>(*self, |amends| RespondTo::Client(to, amends), dispatcher, now);
     }
 
     fn is_quick(&self) -> bool {
@@ -26,7 +26,7 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
 /// `to` holds the destination of the response and the changes to apply to it.
 pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
     asked: ClientRequest<R>,
-    to: impl FnOnce(Amends) -> AnswerTo<K::Asker>,
+    to: impl FnOnce(Amends) -> RespondTo<K::Asker>,
     dispatcher: &mut DispatcherOf<K>,
     now: Now,
 ) {

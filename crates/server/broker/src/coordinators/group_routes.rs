@@ -42,7 +42,7 @@ impl OffsetsPartitions {
                 GroupsEvent::TxnOffsetCommit { asked, .. } => of_group(&asked.request.group_id),
                 GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
                 GroupsEvent::ShareStateResult { gather, .. } => shard_of_tag(*gather, count),
-                GroupsEvent::EndOffsetResult(answer) => shard_of_tag(answer.tag, count),
+                GroupsEvent::EndOffsetResult(response) => shard_of_tag(response.tag, count),
                 GroupsEvent::Survey { mailbox, .. } => *mailbox,
                 GroupsEvent::Handoff(handoff) => handoff.to,
                 GroupsEvent::TopicDeleted { id, name } => {

@@ -19,7 +19,7 @@ use milena_share::SharePartition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, ShareStateResult};
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
 use crate::events::share_state::ask_state;
@@ -205,11 +205,11 @@ impl GroupStates {
     }
 
     /// Handles the result of an end offset lookup on another broker.
-    pub(crate) fn end_said(&mut self, answer: PeerAnswer) -> Option<(i32, StateTaskResults)> {
-        let (gather, partition, summary) = self.ends.remove(&answer.tag)?;
-        let answer = answer.decode::<ListOffsetsRequest>().ok();
-        let found = answer.and_then(|answer| {
-            let topic = answer.topics.into_iter().next()?;
+    pub(crate) fn end_said(&mut self, response: PeerResponse) -> Option<(i32, StateTaskResults)> {
+        let (gather, partition, summary) = self.ends.remove(&response.tag)?;
+        let response = response.decode::<ListOffsetsRequest>().ok();
+        let found = response.and_then(|response| {
+            let topic = response.topics.into_iter().next()?;
             topic.partitions.into_iter().next()
         });
         let result = match found {

@@ -22,7 +22,7 @@ use crate::coordinators::asked;
 use crate::coordinators::group_routes::OffsetsPartitions;
 use crate::coordinators::group_states::GroupStates;
 use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
-use crate::events::coordinators::{self, AnswerTo, DispatcherOf, GroupsAsker, GroupsEvent, GroupsKind};
+use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsAsker, GroupsEvent, GroupsKind};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
 use crate::events::survey::{SeenGroups, SurveyEvent};
@@ -266,7 +266,7 @@ impl Duties for GroupDuties {
                     return out.post(GroupsEvent::TxnOffsetCommit { asked, txn_check });
                 }
                 self.txn_check.insert(producer, (to, txn_check));
-                let to = |amends| AnswerTo::Other(GroupsAsker::Producer(to, amends, producer));
+                let to = |amends| RespondTo::Other(GroupsAsker::Producer(to, amends, producer));
                 asked::ask::<GroupsKind, _>(*asked, to, dispatcher, now);
             }
             GroupsEvent::EndTransaction {
@@ -274,7 +274,7 @@ impl Duties for GroupDuties {
                 marker,
                 asker,
             } => {
-                let to = AnswerTo::Other(GroupsAsker::Marker(asker));
+                let to = RespondTo::Other(GroupsAsker::Marker(asker));
                 dispatcher.end_transaction(to, shard, marker, now);
             }
             GroupsEvent::TopicDeleted { id, name } => {
@@ -290,8 +290,8 @@ impl Duties for GroupDuties {
                     dispatcher.tell(shard, told, now);
                 }
             }
-            GroupsEvent::EndOffsetResult(answer) => {
-                if let Some((shard, told)) = self.states.end_said(answer) {
+            GroupsEvent::EndOffsetResult(response) => {
+                if let Some((shard, told)) = self.states.end_said(response) {
                     dispatcher.tell(shard, told, now);
                 }
             }
@@ -320,22 +320,22 @@ impl Duties for GroupDuties {
         }
     }
 
-    fn answer(&mut self, to: GroupsAsker, answer: Box<dyn Response>, _: Now, out: &mut Outbox) {
+    fn on_response(&mut self, to: GroupsAsker, response: Box<dyn Response>, _: Now, out: &mut Outbox) {
         match to {
             GroupsAsker::Producer(to, amends, producer) => {
                 let is_its = |(of, _): &(ReplyTo, TransactionCheck)| *of == to;
                 if self.txn_check.get(&producer).is_some_and(is_its) {
                     self.txn_check.remove(&producer);
                 }
-                coordinators::answer(to, amends, answer, out);
+                coordinators::respond(to, amends, response, out);
             }
             GroupsAsker::Marker(_) => {
                 unreachable!("a marker's only response is that it was written")
             }
             GroupsAsker::Survey => {
-                let answer: Box<dyn Any> = answer;
+                let response: Box<dyn Any> = response;
                 out.posts.extend(
-                    answer
+                    response
                         .downcast()
                         .ok()
                         .map(|told| SurveyEvent::Shares(told).into()),
@@ -353,7 +353,7 @@ impl Duties for GroupDuties {
     ) {
         match effect {
             Effect::TransactionEnded {
-                to: AnswerTo::Other(GroupsAsker::Marker(asker)),
+                to: RespondTo::Other(GroupsAsker::Marker(asker)),
                 error,
             } => asker.told(as_leader(error), out),
             Effect::Task(task) => self.states.begin(task, now, out),
@@ -418,7 +418,7 @@ fn report(
     if !groups.is_empty() {
         let context = RequestContext::own(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
-        request.ask(dispatcher, AnswerTo::Other(GroupsAsker::Survey), context, now);
+        request.ask(dispatcher, RespondTo::Other(GroupsAsker::Survey), context, now);
     }
 }
 

@@ -9,13 +9,13 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
-    self, AnswerTo, CoordinatorEvent, DispatcherOf, Kind, Large, LogEvent,
+    self, RespondTo, CoordinatorEvent, DispatcherOf, Kind, Large, LogEvent,
 };
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::reply::Outbox;
 
 pub(crate) type EffectOf<K> =
-    Effect<<<K as Kind>::Shard as Shard>::Task, AnswerTo<<K as Kind>::Asker>>;
+    Effect<<<K as Kind>::Shard as Shard>::Task, RespondTo<<K as Kind>::Asker>>;
 
 /// The behavior specific to one kind of coordinator.
 pub trait Duties: Sized {
@@ -35,10 +35,10 @@ pub trait Duties: Sized {
     );
 
     /// Handles a response to an internal request.
-    fn answer(
+    fn on_response(
         &mut self,
         to: <Self::Kind as Kind>::Asker,
-        answer: Box<dyn Response>,
+        response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
     );
@@ -145,16 +145,16 @@ impl<D: Duties> Coordinator<D> {
                     let take = |event| dispatcher.step(event, now);
                     self.log.load(D::CONTENT, shard, epoch, take);
                 }
-                Effect::Answer { to, answer } => match to {
-                    AnswerTo::Client(to, amends) => coordinators::answer(to, amends, answer, out),
-                    AnswerTo::Other(asker) => duties.answer(asker, answer, now, out),
+                Effect::Respond { to, response } => match to {
+                    RespondTo::Client(to, amends) => coordinators::respond(to, amends, response, out),
+                    RespondTo::Other(asker) => duties.on_response(asker, response, now, out),
                 },
-                Effect::LargeAnswer { to, answer } => match to {
-                    AnswerTo::Client(to, amends) => {
-                        let large = Large { to, amends, answer };
+                Effect::LargeResponse { to, response } => match to {
+                    RespondTo::Client(to, amends) => {
+                        let large = Large { to, amends, response };
                         out.posts.push(Post::Large(Box::new(large)));
                     }
-                    AnswerTo::Other(asker) => duties.answer(asker, answer.make(), now, out),
+                    RespondTo::Other(asker) => duties.on_response(asker, response.make(), now, out),
                 },
                 other => duties.carry_out(other, dispatcher, now, out),
             }

@@ -8,7 +8,7 @@ use milena_coordinator::Marker;
 use milena_protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use milena_protocol::{Str, WriteTxnMarkersRequest};
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 
 /// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
@@ -41,11 +41,11 @@ impl MarkerCalls {
     }
 
     /// The result of each partition, with its task.
-    pub(crate) fn answered(&mut self, answer: PeerAnswer) -> Vec<(u64, TopicPartition, ErrorCode)> {
-        let Some((task, partitions)) = self.asked.remove(&answer.tag) else {
+    pub(crate) fn on_response(&mut self, peer_response: PeerResponse) -> Vec<(u64, TopicPartition, ErrorCode)> {
+        let Some((task, partitions)) = self.asked.remove(&peer_response.tag) else {
             return Vec::new();
         };
-        let told = told_of_markers(answer);
+        let told = told_of_markers(peer_response);
         let fared = partitions.into_iter().map(|partition| {
             // A partition that is missing from the response is retried.
             let error = told.get(&partition).copied();
@@ -83,8 +83,8 @@ fn markers_request(marker: &Marker, partitions: &[TopicPartition]) -> WriteTxnMa
     }
 }
 
-fn told_of_markers(answer: PeerAnswer) -> BTreeMap<TopicPartition, ErrorCode> {
-    let Ok(response) = answer.decode::<WriteTxnMarkersRequest>() else {
+fn told_of_markers(peer_response: PeerResponse) -> BTreeMap<TopicPartition, ErrorCode> {
+    let Ok(response) = peer_response.decode::<WriteTxnMarkersRequest>() else {
         return BTreeMap::new();
     };
     let topics = response.markers.iter().flat_map(|marker| &marker.topics);

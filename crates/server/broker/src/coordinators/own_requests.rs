@@ -9,8 +9,8 @@ use std::time::Duration;
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_coordinator::{Request, RequestContext, Response, partition_for};
 
-use crate::events::coordinators::{AnswerTo, DispatcherOf, OwnRequest, ResponseTo};
-use crate::events::peers::{PeerAddress, PeerAnswer, PeerCall};
+use crate::events::coordinators::{RespondTo, DispatcherOf, OwnRequest, ResponseTo};
+use crate::events::peers::{PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::view::View;
 
@@ -64,7 +64,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
             return out.call(call);
         }
         let context = RequestContext::own(Q::VERSION);
-        request.ask(dispatcher, AnswerTo::Other((own, until)), context, now);
+        request.ask(dispatcher, RespondTo::Other((own, until)), context, now);
     }
 
     /// The coordinator of an id, if it is another broker.
@@ -77,42 +77,42 @@ impl<Q: OwnRequest> OwnRequests<Q> {
     }
 
     /// Handles a response from the local coordinator.
-    pub(crate) fn answered_here(
+    pub(crate) fn on_local_response(
         &mut self,
         asked: (Box<Q>, Instant),
-        answer: Box<dyn Response>,
+        response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
     ) {
-        let answer: Box<dyn Any> = answer;
-        let answer = answer
+        let response: Box<dyn Any> = response;
+        let response = response
             .downcast()
             .expect("the response type matches the request");
-        self.answered(asked, Ok(*answer), now, out);
+        self.on_response(asked, Ok(*response), now, out);
     }
 
     /// Handles a response from another broker, or the failure to get one.
-    pub(crate) fn answered_there(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
-        if let Some(asked) = self.sent.remove(&answer.tag) {
-            let answer = answer.decode::<Q::Request>();
-            let answer = answer.map_err(|_| ErrorCode::NetworkException);
-            self.answered(asked, answer, now, out);
+    pub(crate) fn on_remote_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
+        if let Some(asked) = self.sent.remove(&response.tag) {
+            let response = response.decode::<Q::Request>();
+            let response = response.map_err(|_| ErrorCode::NetworkException);
+            self.on_response(asked, response, now, out);
         }
     }
 
-    fn answered(
+    fn on_response(
         &mut self,
         (own, until): (Box<Q>, Instant),
-        answer: Result<ResponseTo<Q>, ErrorCode>,
+        response: Result<ResponseTo<Q>, ErrorCode>,
         now: Now,
         out: &mut Outbox,
     ) {
-        match answer {
-            Ok(answer) if now.mono < until && own.is_worth_waiting(&answer) => {
+        match response {
+            Ok(response) if now.mono < until && own.is_worth_waiting(&response) => {
                 let at = now.mono + self.again_after;
                 self.again.push((at, (own, until)));
             }
-            answer => own.answered(answer, out),
+            response => own.on_response(response, out),
         }
     }
 

@@ -16,7 +16,7 @@ use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
 use crate::events::coordinators::DispatcherOf;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
-    ShareStateEvent, ShareStateKind, StateAnswer, StateCall, ThenOfPeer,
+    ShareStateEvent, ShareStateKind, StateResponse, StateCall, ThenOfPeer,
 };
 use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
@@ -134,11 +134,11 @@ impl ShareStateDuties {
         (leader >= 0).then_some(BrokerId(leader))
     }
 
-    fn answered(&mut self, number: u64, answer: StateAnswer, now: Now, out: &mut Outbox) {
+    fn on_call_response(&mut self, number: u64, response: StateResponse, now: Now, out: &mut Outbox) {
         let Some((call, until)) = self.asked.remove(&number) else {
             return;
         };
-        if let Some(call) = call.answered(answer, now.mono < until, out) {
+        if let Some(call) = call.on_response(response, now.mono < until, out) {
             self.again.push((now.mono + AGAIN_AFTER, (call, until)));
         }
     }
@@ -184,11 +184,11 @@ impl Duties for ShareStateDuties {
                 out.call((call.call)(self.last));
                 self.calls.insert(self.last, call.then);
             }
-            ShareStateEvent::Answered(answer) => {
-                if let Some(then) = self.calls.remove(&answer.tag) {
-                    return then(answer, out);
+            ShareStateEvent::Response(response) => {
+                if let Some(then) = self.calls.remove(&response.tag) {
+                    return then(response, out);
                 }
-                self.answered(answer.tag, StateAnswer::There(answer), now, out);
+                self.on_call_response(response.tag, StateResponse::There(response), now, out);
             }
             ShareStateEvent::TopicsDeleted(ids) => {
                 let gone = TopicGone(Arc::new(ids.into_iter().collect()));
@@ -197,8 +197,8 @@ impl Duties for ShareStateDuties {
         }
     }
 
-    fn answer(&mut self, number: u64, answer: Box<dyn Response>, now: Now, out: &mut Outbox) {
-        self.answered(number, StateAnswer::Here(answer), now, out);
+    fn on_response(&mut self, number: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
+        self.on_call_response(number, StateResponse::Here(response), now, out);
     }
 
     fn carry_out(

@@ -270,29 +270,29 @@ impl Duties for TxnDuties {
                 partition,
                 error,
             } => self.marker_told(task, &partition, error, dispatcher, now),
-            TxnEvent::Verified(answer) => self.verifications.answered_there(answer, now, out),
+            TxnEvent::Verified(response) => self.verifications.on_remote_response(response, now, out),
             TxnEvent::Survey => {
                 let runtime = dispatcher.runtime();
                 let shards = runtime.active().filter_map(|shard| runtime.peek(shard));
                 let transactions = shards.map(|(_, committed)| committed).collect();
                 out.post(SurveyEvent::Transactions(transactions));
             }
-            TxnEvent::MarkersAnswered(answer) => {
-                for (task, partition, error) in self.calls.answered(answer) {
+            TxnEvent::MarkersResponse(response) => {
+                for (task, partition, error) in self.calls.on_response(response) {
                     self.marker_told(task, &partition, error, dispatcher, now);
                 }
             }
         }
     }
 
-    fn answer(
+    fn on_response(
         &mut self,
         asker: (Box<VerificationRequest>, Instant),
-        answer: Box<dyn Response>,
+        response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
     ) {
-        self.verifications.answered_here(asker, answer, now, out);
+        self.verifications.on_local_response(asker, response, now, out);
     }
 
     fn carry_out(

@@ -32,7 +32,7 @@ pub struct ListenerTraffic {
     pub bytes_in: u64,
     pub bytes_out: u64,
     pub requests: u64,
-    pub answers: u64,
+    pub responses: u64,
     pub logins: u64,
     pub refused_logins: u64,
 }

@@ -63,7 +63,7 @@ pub struct Took {
     /// The throttle time applied after the response.
     pub throttled: Duration,
     /// Time spent queued behind earlier responses.
-    pub answer_queued: Duration,
+    pub response_queued: Duration,
     pub sent: Duration,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct Times {
     pub local: Histogram,
     pub remote: Histogram,
     pub throttled: Histogram,
-    pub answer_queued: Histogram,
+    pub response_queued: Histogram,
     pub sent: Histogram,
     pub total: Histogram,
 }
@@ -146,7 +146,7 @@ impl RequestCounts {
         self.of(kind.index()).version(version, connection).one();
     }
 
-    pub fn answered(&self, api: ApiKey, told: &ErrorCounts, connection: u64) {
+    pub fn record_response(&self, api: ApiKey, told: &ErrorCounts, connection: u64) {
         let kind = self.of(api.code() as usize);
         if told.none > 0 {
             kind.stripe(connection).fine.add(told.none.into());
@@ -240,10 +240,10 @@ impl Times {
         micros(&self.local, took.local);
         micros(&self.remote, took.remote);
         micros(&self.throttled, took.throttled);
-        micros(&self.answer_queued, took.answer_queued);
+        micros(&self.response_queued, took.response_queued);
         micros(&self.sent, took.sent);
         let ways = [took.queued, took.local, took.remote];
-        let total: Duration = ways.iter().chain([&took.answer_queued, &took.sent]).sum();
+        let total: Duration = ways.iter().chain([&took.response_queued, &took.sent]).sum();
         micros(&self.total, total);
     }
 }
@@ -259,7 +259,7 @@ pub struct Timing {
     pub begun: Instant,
     /// When the request completed or was parked.
     pub decided: Option<Instant>,
-    pub answered: Option<Instant>,
+    pub responded_at: Option<Instant>,
     pub throttled: Duration,
     /// When the response reached the front of the queue.
     pub taken: Option<Instant>,
@@ -269,16 +269,16 @@ impl Timing {
     /// Finishes timing after the response has been sent.
     pub fn end(&self, now: Instant) -> Took {
         let taken = self.taken.unwrap_or(now);
-        let answered = self.answered.unwrap_or(taken);
+        let responded_at = self.responded_at.unwrap_or(taken);
         // Work done entirely on another thread counts as local time.
-        let decided = self.decided.unwrap_or(answered);
+        let decided = self.decided.unwrap_or(responded_at);
         Took {
             body_bytes: self.body_bytes,
             queued: self.begun.since(self.arrived),
             local: decided.since(self.begun),
-            remote: answered.since(decided),
+            remote: responded_at.since(decided),
             throttled: self.throttled,
-            answer_queued: taken.since(answered),
+            response_queued: taken.since(responded_at),
             sent: now.since(taken),
         }
     }
@@ -301,7 +301,7 @@ mod tests {
             none: 5,
             errors: vec![(3, 1), (6, 1), (3, 2)],
         };
-        counts.answered(ApiKey::Fetch, &told, 0);
+        counts.record_response(ApiKey::Fetch, &told, 0);
         let all = counts.all();
         let seen: Vec<_> = all
             .iter()

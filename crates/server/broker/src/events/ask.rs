@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::call;
-use milena_controller::{ControllerAnswer, ControllerRequest, RequestContext};
+use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
 use milena_metadata::Image;
 use milena_protocol::{
     ApiKey, EncodeError, FetchRequest, FetchResponse, Message, Refuse, RequestHeader, Str, Writer,
@@ -19,7 +19,7 @@ use super::reply::{Outbox, ReplyTo};
 
 /// A callback for the response to a request of this node.
 pub trait Then: fmt::Debug + Send + Sync {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox);
+    fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox);
 }
 
 /// The permissions that a client needs for a controller request.
@@ -149,14 +149,14 @@ impl Ask {
     }
 
     /// Delivers the response to the requesting client or mailbox.
-    pub fn answer(self, mut answer: ControllerAnswer, out: &mut Outbox) {
+    pub fn respond(self, mut response: ControllerResponse, out: &mut Outbox) {
         if let Some(then) = self.then {
-            then.answered(answer, out);
+            then.on_response(response, out);
         } else if let Some(client) = self.client {
-            client.amends.apply(answer.body(), out);
+            client.amends.apply(response.body(), out);
             let to = client.caller.to;
-            let answer = to.throttled(&answer, ControllerAnswer::set_throttle_time_ms);
-            let reply = to.answer_with(|w| answer.encode(w, to.version));
+            let response = to.throttled(&response, ControllerResponse::set_throttle_time_ms);
+            let reply = to.respond_with(|w| response.encode(w, to.version));
             out.replies.push((to, reply));
         }
     }
@@ -166,7 +166,7 @@ impl Ask {
         match &self.wanted {
             QuorumRequest::Controller(request, context) => {
                 let refused = request.refused(code, context.version);
-                self.answer(refused, out);
+                self.respond(refused, out);
             }
             QuorumRequest::Quorum(request) => {
                 if let Some(to) = self.reply_to() {

@@ -159,20 +159,20 @@ impl Caller {
     }
 
     /// Responds immediately.
-    pub(crate) fn answer<M: Message>(&self, body: &M) -> Reply {
-        self.to.answer(body, Vec::new())
+    pub(crate) fn respond<M: Message>(&self, body: &M) -> Reply {
+        self.to.respond(body, Vec::new())
     }
 
     /// Applies `amends` and responds immediately.
-    pub(crate) fn answer_with<M: Message>(&self, mut body: M, amends: Amends) -> Reply {
+    pub(crate) fn respond_filtered<M: Message>(&self, mut body: M, amends: Amends) -> Reply {
         // Only responses from mailboxes trigger further effects, so the outbox is discarded.
         amends.apply(&mut body, &mut Outbox::default());
-        self.answer(&body)
+        self.respond(&body)
     }
 
     /// Refuses the whole request.
     pub(crate) fn refuse<R: Refuse>(&self, request: &R, code: ErrorCode) -> Reply {
-        self.answer(&request.refusal(code))
+        self.respond(&request.refusal(code))
     }
 
     /// A copy of the caller with a throttle time.
@@ -225,7 +225,7 @@ impl fmt::Debug for Amends {
 
 impl Amends {
     pub(crate) fn add<M: 'static>(&mut self, amend: impl FnOnce(&mut M) + Send + Sync + 'static) {
-        self.add_with(|answer, _| amend(answer));
+        self.add_with(|response, _| amend(response));
     }
 
     /// Adds a change that can also trigger effects.
@@ -233,9 +233,9 @@ impl Amends {
         &mut self,
         amend: impl FnOnce(&mut M, &mut Outbox) + Send + Sync + 'static,
     ) {
-        self.0.push(Box::new(move |answer, out| {
-            if let Some(answer) = answer.downcast_mut() {
-                amend(answer, out);
+        self.0.push(Box::new(move |response, out| {
+            if let Some(response) = response.downcast_mut() {
+                amend(response, out);
             }
         }));
     }
@@ -249,8 +249,8 @@ impl Amends {
         self.0.is_empty()
     }
 
-    pub(crate) fn apply(self, answer: &mut dyn Any, out: &mut Outbox) {
-        self.0.into_iter().for_each(|amend| amend(answer, out));
+    pub(crate) fn apply(self, response: &mut dyn Any, out: &mut Outbox) {
+        self.0.into_iter().for_each(|amend| amend(response, out));
     }
 }
 

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fmt;
 
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, TopicIdPartition, TopicPartition, Uuid};
-use milena_coordinator::{Dispatcher, Handoff, LargeAnswer, Marker, Response, Shard};
+use milena_coordinator::{Dispatcher, Handoff, LargeResponse, Marker, Response, Shard};
 use milena_group::GroupShard;
 use milena_protocol::read_share_group_state_summary_response::PartitionResult as ShareSummary;
 use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
@@ -12,7 +12,7 @@ use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
 use super::caller::{Amends, ClientRequest};
-use super::peers::{Asker, Lane, PeerAnswer};
+use super::peers::{Asker, Lane, PeerResponse};
 use super::reply::{Outbox, ReplyTo};
 use super::survey::SeenGroups;
 use super::verification::VerificationRequest;
@@ -27,11 +27,11 @@ pub trait Kind: fmt::Debug + 'static {
 }
 
 /// The coordinator of a kind.
-pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, AnswerTo<<K as Kind>::Asker>>;
+pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, RespondTo<<K as Kind>::Asker>>;
 
 /// The destination of a coordinator's response.
 #[derive(Debug)]
-pub enum AnswerTo<A> {
+pub enum RespondTo<A> {
     /// A client, and the changes to apply to its response.
     Client(ReplyTo, Amends),
     Other(A),
@@ -62,9 +62,9 @@ pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
     fn request(&self) -> Self::Request;
 
     /// Whether the response is retriable.
-    fn is_worth_waiting(&self, answer: &ResponseTo<Self>) -> bool;
+    fn is_worth_waiting(&self, response: &ResponseTo<Self>) -> bool;
 
-    fn answered(self, answer: Result<ResponseTo<Self>, ErrorCode>, out: &mut Outbox);
+    fn on_response(self, response: Result<ResponseTo<Self>, ErrorCode>, out: &mut Outbox);
 }
 
 pub type ResponseTo<Q> = <<Q as OwnRequest>::Request as Request>::Response;
@@ -158,7 +158,7 @@ pub enum GroupsEvent {
         said: Result<ShareStateResult, ErrorCode>,
     },
     /// The result of an end offset lookup on another broker.
-    EndOffsetResult(PeerAnswer),
+    EndOffsetResult(PeerResponse),
     /// Requests a report of all groups, including share group progress if `shares` is true. Each mailbox adds its
     /// groups and passes the event to the next.
     Survey {
@@ -210,9 +210,9 @@ pub enum TxnEvent {
         error: ErrorCode,
     },
     /// The result of a verification request to another broker.
-    Verified(PeerAnswer),
+    Verified(PeerResponse),
     /// The result of a WriteTxnMarkers request to another broker.
-    MarkersAnswered(PeerAnswer),
+    MarkersResponse(PeerResponse),
     /// Requests a report of all transactions.
     Survey,
 }
@@ -223,20 +223,20 @@ pub enum TxnEvent {
 pub struct Large {
     pub(crate) to: ReplyTo,
     pub(crate) amends: Amends,
-    pub(crate) answer: LargeAnswer,
+    pub(crate) response: LargeResponse,
 }
 
 impl Large {
     pub fn send(self, out: &mut Outbox) {
-        answer(self.to, self.amends, self.answer.make(), out);
+        respond(self.to, self.amends, self.response.make(), out);
     }
 }
 
 /// Sends a coordinator's response.
-pub(crate) fn answer(to: ReplyTo, amends: Amends, mut answer: Box<dyn Response>, out: &mut Outbox) {
-    let any: &mut dyn Any = &mut *answer;
+pub(crate) fn respond(to: ReplyTo, amends: Amends, mut response: Box<dyn Response>, out: &mut Outbox) {
+    let any: &mut dyn Any = &mut *response;
     amends.apply(any, out);
-    out.replies.push((to, to.answer_of(&mut *answer)));
+    out.replies.push((to, to.respond_dyn(&mut *response)));
 }
 
 /// Work that may wait for a disk, such as an append. It is carried out after the step that created it, when no mailbox

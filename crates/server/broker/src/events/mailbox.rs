@@ -92,33 +92,33 @@ impl From<ShareStateEvent> for Post {
 
 /// The mailboxes that send requests to other nodes.
 impl Asker {
-    pub const QUORUM: Asker = Asker::new("Quorum", |answer| {
-        Post::Quorum(QuorumEvent::Answered(answer))
+    pub const QUORUM: Asker = Asker::new("Quorum", |response| {
+        Post::Quorum(QuorumEvent::Response(response))
     });
-    pub const TO_CONTROLLER: Asker = Asker::new("ToController", |answer| {
-        Post::ToController(ToControllerEvent::Answered(answer))
+    pub const TO_CONTROLLER: Asker = Asker::new("ToController", |response| {
+        Post::ToController(ToControllerEvent::Response(response))
     });
-    pub const FOLLOWERS: Asker = Asker::new("Followers", |answer| {
-        Post::Followers(FollowersEvent::Answered(answer))
+    pub const FOLLOWERS: Asker = Asker::new("Followers", |response| {
+        Post::Followers(FollowersEvent::Response(response))
     });
-    pub const CATCH_UP: Asker = Asker::new("CatchUp", |answer| {
-        Post::CatchUp(CatchUpEvent::Answered(answer))
+    pub const CATCH_UP: Asker = Asker::new("CatchUp", |response| {
+        Post::CatchUp(CatchUpEvent::Response(response))
     });
     /// The transaction coordinator, for verification requests to other coordinators.
     pub const VERIFICATION: Asker =
-        Asker::new("Verification", |answer| TxnEvent::Verified(answer).into());
+        Asker::new("Verification", |response| TxnEvent::Verified(response).into());
     /// The transaction coordinator, for the markers of its own transactions.
     pub const MARKERS: Asker =
-        Asker::new("Markers", |answer| TxnEvent::MarkersAnswered(answer).into());
+        Asker::new("Markers", |response| TxnEvent::MarkersResponse(response).into());
     /// The share coordinator, for this broker's requests for share partition state.
-    pub const SHARE_STATE: Asker = Asker::new("ShareState", |answer| {
-        ShareStateEvent::Answered(answer).into()
+    pub const SHARE_STATE: Asker = Asker::new("ShareState", |response| {
+        ShareStateEvent::Response(response).into()
     });
     /// The group coordinator, for the end offsets of partitions that share groups read.
-    pub const SHARE_ENDS: Asker = Asker::new("ShareEnds", |answer| {
-        GroupsEvent::EndOffsetResult(answer).into()
+    pub const SHARE_ENDS: Asker = Asker::new("ShareEnds", |response| {
+        GroupsEvent::EndOffsetResult(response).into()
     });
-    pub const SURVEY: Asker = Asker::new("Survey", |answer| SurveyEvent::Answered(answer).into());
+    pub const SURVEY: Asker = Asker::new("Survey", |response| SurveyEvent::Response(response).into());
     pub const TIERING: Asker =
-        Asker::new("Tiering", |answer| TieringEvent::Answered(answer).into());
+        Asker::new("Tiering", |response| TieringEvent::Response(response).into());
 }

@@ -7,7 +7,7 @@ use milena_protocol::{BrokerHeartbeatResponse, BrokerRegistrationResponse, Metad
 use milena_raft::SnapshotId;
 
 use super::ask::Ask;
-use super::peers::PeerAnswer;
+use super::peers::PeerResponse;
 use super::reply::{ConnectionId, ReplyTo};
 
 /// An event for the quorum mailbox.
@@ -16,7 +16,7 @@ pub enum QuorumEvent {
     /// For the active controller, or for this node's replica of the quorum.
     Ask(Box<Ask>),
     /// The result of a request to another voter.
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     /// A connection on a controller listener was closed.
     HungUp(ConnectionId),
     /// The publisher's view at an offset, for a snapshot.
@@ -43,7 +43,7 @@ pub enum MetadataEvent {
     /// is stray.
     CaughtUp,
     /// Responses to requests whose records were delivered earlier. They are sent once those records are published.
-    Answers(Vec<(ReplyTo, Reply)>),
+    Responses(Vec<(ReplyTo, Reply)>),
     /// A lazily opened log failed to open on first access.
     NotOpened(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
@@ -57,7 +57,7 @@ pub enum LifecycleEvent {
     /// A controller is available, either at startup or after a leader change.
     ControllerReady,
     Registered(Box<BrokerRegistrationResponse>),
-    HeartbeatAnswered(Box<BrokerHeartbeatResponse>),
+    HeartbeatResponse(Box<BrokerHeartbeatResponse>),
     /// The error code of this node's controller registration.
     ControllerRegistered(i16),
     /// The broker's view has reached this metadata offset.
@@ -98,6 +98,6 @@ pub enum ToControllerEvent {
     /// The active controller according to the local quorum replica. It names this node only once its controller is
     /// active.
     Active(Option<ActiveController>),
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     Stop,
 }

@@ -1,6 +1,6 @@
 //! Requests from this node to other nodes, and their results.
 //!
-//! A mailbox posts a [`PeerCall`] ([`crate::Outbox::call`]) and receives exactly one [`PeerAnswer`] event with the same
+//! A mailbox posts a [`PeerCall`] ([`crate::Outbox::call`]) and receives exactly one [`PeerResponse`] event with the same
 //! tag, no later than the call's deadline. It holds the response or the reason for the failure.
 //!
 //! Calls to one node in one [`Lane`] share a connection. They arrive in order and may be pipelined, and a slow call
@@ -11,16 +11,16 @@ use std::fmt;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Instant};
-pub use milena_connection::{Answered, PeerRequest, Unanswered};
+pub use milena_connection::{RawResponse, PeerRequest, CallError};
 use milena_connection::{Call, LinkOptions};
 use milena_protocol::Request;
 
 use crate::events::mailbox::Post;
 
-/// The maximum number of queued and in-flight calls per connection. Further calls fail with [`Unanswered::Overloaded`].
+/// The maximum number of queued and in-flight calls per connection. Further calls fail with [`CallError::Overloaded`].
 const CALLS_MAX: usize = 1000;
 /// The maximum response size. Fetch responses are instead bounded by their `max_bytes` plus one batch.
-const ANSWER_BYTES_MAX: usize = 100 << 20;
+const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// The timeout for connecting, and separately for version negotiation.
 const STEP_MAX: Duration = Duration::from_secs(10);
 /// The bounds of the exponential reconnect backoff.
@@ -91,13 +91,13 @@ impl Lane {
 
     /// How a connection in this lane behaves.
     pub fn link_options(self, client_id: String) -> LinkOptions {
-        let answer_bytes_max = match self {
+        let response_bytes_max = match self {
             Lane::Fetch(_) | Lane::CatchUp(_) | Lane::Quorum => i32::MAX as usize,
-            _ => ANSWER_BYTES_MAX,
+            _ => RESPONSE_BYTES_MAX,
         };
         LinkOptions {
             client_id: Some(client_id.into()),
-            answer_bytes_max,
+            response_bytes_max,
             calls_max: CALLS_MAX,
             step_max: STEP_MAX,
             pause_min: PAUSE_MIN,
@@ -122,11 +122,11 @@ pub enum PeerAddress {
 #[derive(Clone, Copy)]
 pub struct Asker {
     name: &'static str,
-    post: fn(PeerAnswer) -> Post,
+    post: fn(PeerResponse) -> Post,
 }
 
 impl Asker {
-    pub const fn new(name: &'static str, post: fn(PeerAnswer) -> Post) -> Asker {
+    pub const fn new(name: &'static str, post: fn(PeerResponse) -> Post) -> Asker {
         Asker { name, post }
     }
 }
@@ -180,7 +180,7 @@ impl PeerCall {
     }
 
     /// Builds the result of this call.
-    pub fn end(&self, result: Result<Answered, Unanswered>) -> PeerAnswer {
+    pub fn end(&self, result: Result<RawResponse, CallError>) -> PeerResponse {
         self.asked_by().told(result)
     }
 
@@ -203,8 +203,8 @@ pub struct AskedBy {
 }
 
 impl AskedBy {
-    pub fn told(self, result: Result<Answered, Unanswered>) -> PeerAnswer {
-        PeerAnswer {
+    pub fn told(self, result: Result<RawResponse, CallError>) -> PeerResponse {
+        PeerResponse {
             asker: self.asker,
             tag: self.tag,
             result,
@@ -214,16 +214,16 @@ impl AskedBy {
 
 /// The result of a [`PeerCall`].
 #[derive(Clone, Debug)]
-pub struct PeerAnswer {
+pub struct PeerResponse {
     pub asker: Asker,
     pub tag: u64,
-    pub result: Result<Answered, Unanswered>,
+    pub result: Result<RawResponse, CallError>,
 }
 
-impl PeerAnswer {
+impl PeerResponse {
     /// The response to the `R` that was sent.
-    pub fn decode<R: Request>(self) -> Result<R::Response, Unanswered> {
-        self.result.and_then(Answered::decode::<R>)
+    pub fn decode<R: Request>(self) -> Result<R::Response, CallError> {
+        self.result.and_then(RawResponse::decode::<R>)
     }
 
     /// Converts this into an event for the requesting mailbox.

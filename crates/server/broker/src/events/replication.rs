@@ -3,7 +3,7 @@
 use milena_base::{BrokerId, Epoch, TopicIdPartition};
 use milena_protocol::AlterPartitionResponse;
 
-use super::peers::PeerAnswer;
+use super::peers::PeerResponse;
 
 /// The leader to copy from, and its epoch.
 pub type Leader = (BrokerId, Epoch);
@@ -27,7 +27,7 @@ pub enum FollowersEvent {
     CaughtUp(Vec<(TopicIdPartition, Epoch)>),
     /// The node's configuration changed.
     Reconfigured,
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     Stop,
 }
 
@@ -37,7 +37,7 @@ pub enum CatchUpEvent {
     /// The leader to fetch each partition from. `None` removes the partition from this mailbox.
     Assigned(Vec<(TopicIdPartition, Option<Leader>)>),
     Reconfigured,
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     Stop,
 }
 
@@ -47,6 +47,6 @@ pub enum InSyncEvent {
     /// A follower has caught up, or a leader must report that it has recovered.
     Look(TopicIdPartition),
     /// The response to the AlterPartition request with this number.
-    Answered(u64, Box<AlterPartitionResponse>),
+    Response(u64, Box<AlterPartitionResponse>),
     Stop,
 }

@@ -46,7 +46,7 @@ impl ReplyTo {
         Duration::from_millis(self.throttle_time_ms.max(0) as u64)
     }
 
-    /// Sets the throttle time of a response. [`ReplyTo::answer_of`] is the only other place that does.
+    /// Sets the throttle time of a response. [`ReplyTo::respond_dyn`] is the only other place that does.
     pub fn throttled<B: Clone>(self, body: &B, set: fn(&mut B, i32)) -> Cow<'_, B> {
         let mut body = Cow::Borrowed(body);
         if self.throttle_time_ms > 0 {
@@ -57,10 +57,10 @@ impl ReplyTo {
 
     /// Encodes a response. If it has a value that its version does not allow, the connection is closed. That is a
     /// handler bug, but no reason to stop the node.
-    pub fn answer<M: Message>(&self, body: &M, slices: Vec<FileSlice>) -> Reply {
+    pub fn respond<M: Message>(&self, body: &M, slices: Vec<FileSlice>) -> Reply {
         let body = &*self.throttled(body, M::set_throttle_time_ms);
         if self.envelope.is_some() {
-            return self.answer_with(|w| body.encode(w, self.version));
+            return self.respond_with(|w| body.encode(w, self.version));
         }
         let frame = Frame::response(self.api, self.version, self.correlation_id, body, slices);
         frame.map_or_else(
@@ -69,16 +69,16 @@ impl ReplyTo {
         )
     }
 
-    /// Like [`ReplyTo::answer`], for a coordinator's response.
-    pub(crate) fn answer_of(&self, answer: &mut dyn Response) -> Reply {
+    /// Like [`ReplyTo::respond`], for a coordinator's response.
+    pub(crate) fn respond_dyn(&self, response: &mut dyn Response) -> Reply {
         if self.throttle_time_ms > 0 {
-            answer.set_throttle_time_ms(self.throttle_time_ms);
+            response.set_throttle_time_ms(self.throttle_time_ms);
         }
-        self.answer_with(|w| answer.encode(w, self.version))
+        self.respond_with(|w| response.encode(w, self.version))
     }
 
-    /// Like [`ReplyTo::answer`], for a body with a custom encoder.
-    pub fn answer_with(
+    /// Like [`ReplyTo::respond`], for a body with a custom encoder.
+    pub fn respond_with(
         &self,
         encode: impl FnOnce(&mut Writer) -> Result<(), EncodeError>,
     ) -> Reply {
@@ -112,13 +112,13 @@ impl Enveloped {
                 bytes.extend_from_slice(part);
             }
         }
-        self.answer(&EnvelopeResponse {
+        self.respond(&EnvelopeResponse {
             response_data: Some(bytes.freeze().slice(4..)),
             error_code: ErrorCode::None.code(),
         })
     }
 
-    fn answer(self, body: &EnvelopeResponse) -> Reply {
+    fn respond(self, body: &EnvelopeResponse) -> Reply {
         let (version, correlation_id) = (self.version, self.correlation_id);
         let frame = Frame::response(ApiKey::Envelope, version, correlation_id, body, Vec::new());
         Reply::Now(frame.unwrap_or_else(|why| panic!("Envelope v{version}: {why}")))
@@ -126,7 +126,7 @@ impl Enveloped {
 
     /// An Envelope response with an error code and no inner response.
     pub fn refused(self, code: ErrorCode) -> Reply {
-        self.answer(&EnvelopeResponse {
+        self.respond(&EnvelopeResponse {
             response_data: None,
             error_code: code.code(),
         })
@@ -144,7 +144,7 @@ pub struct Outbox {
 
 impl Outbox {
     pub fn reply<M: Message>(&mut self, to: ReplyTo, body: &M) {
-        self.replies.push((to, to.answer(body, Vec::new())));
+        self.replies.push((to, to.respond(body, Vec::new())));
     }
 
     pub fn post(&mut self, post: impl Into<Post>) {
@@ -210,7 +210,7 @@ mod tests {
             coordinators: vec![Coordinator::default()],
             ..Default::default()
         };
-        let reply = to.answer(&response, Vec::new());
+        let reply = to.respond(&response, Vec::new());
         assert!(matches!(reply, Reply::Close(_)), "{reply:?}");
     }
 
@@ -221,15 +221,15 @@ mod tests {
                 throttle_time_ms,
                 ..caller().to
             };
-            let Reply::Now(frame) = to.answer(&HeartbeatResponse::default(), Vec::new()) else {
+            let Reply::Now(frame) = to.respond(&HeartbeatResponse::default(), Vec::new()) else {
                 panic!("it can be written");
             };
             assert_eq!(frame.mutes.as_millis(), throttle_time_ms as u128);
             let [Part::Bytes(bytes)] = &frame.parts[..] else {
                 panic!("{frame:?}");
             };
-            let answer = call::decode::<HeartbeatRequest>(bytes.slice(4..), 4).unwrap();
-            assert_eq!(answer.throttle_time_ms, throttle_time_ms);
+            let response = call::decode::<HeartbeatRequest>(bytes.slice(4..), 4).unwrap();
+            assert_eq!(response.throttle_time_ms, throttle_time_ms);
         }
     }
 }

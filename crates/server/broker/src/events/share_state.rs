@@ -9,8 +9,8 @@ use milena_coordinator::{RequestContext, Response};
 use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
-use super::coordinators::{AnswerTo, DispatcherOf, Kind};
-use super::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
+use super::coordinators::{RespondTo, DispatcherOf, Kind};
+use super::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use super::reply::Outbox;
 
 /// The share coordinator.
@@ -32,14 +32,14 @@ pub enum ShareStateEvent {
     /// Any other request to another broker, with a callback for the response.
     Call(OwnCall),
     /// The result of a request to another broker.
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     TopicsDeleted(Vec<Uuid>),
 }
 
 /// A response from a local or remote coordinator.
-pub enum StateAnswer {
+pub enum StateResponse {
     Here(Box<dyn Response>),
-    There(PeerAnswer),
+    There(PeerResponse),
 }
 
 /// A request of any API about one share partition, with its continuation.
@@ -53,9 +53,9 @@ pub trait StateCall: fmt::Debug + Send {
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall;
 
     /// Handles the response. Returns the call for a retry if the error is retriable and `may_wait` is true.
-    fn answered(
+    fn on_response(
         self: Box<Self>,
-        answer: StateAnswer,
+        response: StateResponse,
         may_wait: bool,
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>>;
@@ -103,7 +103,7 @@ impl<R: StateRequest> StateCall for Call<R> {
     fn ask(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now) {
         let context = RequestContext::own(R::MAX_VERSION);
         let request = R::of_one(&self.of, self.asked.clone());
-        request.ask(dispatcher, AnswerTo::Other(number), context, now);
+        request.ask(dispatcher, RespondTo::Other(number), context, now);
     }
 
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall {
@@ -112,19 +112,19 @@ impl<R: StateRequest> StateCall for Call<R> {
         PeerCall::new(to, Lane::ShareState, request, deadline, asker, number)
     }
 
-    fn answered(
+    fn on_response(
         self: Box<Self>,
-        answer: StateAnswer,
+        response: StateResponse,
         may_wait: bool,
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>> {
-        let response = match answer {
-            StateAnswer::Here(answer) => {
-                let answer: Box<dyn Any> = answer;
-                let answer = answer.downcast::<R::Response>();
-                Ok(*answer.expect("the response type matches the request"))
+        let response = match response {
+            StateResponse::Here(response) => {
+                let response: Box<dyn Any> = response;
+                let response = response.downcast::<R::Response>();
+                Ok(*response.expect("the response type matches the request"))
             }
-            StateAnswer::There(answer) => answer.decode::<R>(),
+            StateResponse::There(response) => response.decode::<R>(),
         };
         let told = match response {
             Ok(response) => R::only(response).unwrap_or(Err(ErrorCode::UnknownServerError)),
@@ -158,7 +158,7 @@ fn is_passing(error: ErrorCode) -> bool {
 }
 
 /// A callback for another broker's response. It may only reply or post.
-pub type ThenOfPeer = Box<dyn FnOnce(PeerAnswer, &mut Outbox) + Send>;
+pub type ThenOfPeer = Box<dyn FnOnce(PeerResponse, &mut Outbox) + Send>;
 
 /// A request to another broker, with its callback.
 pub struct OwnCall {
@@ -179,7 +179,7 @@ pub(crate) fn ask_broker<R: Request>(
     request: R,
     version_max: i16,
     deadline: Instant,
-    then: impl FnOnce(Result<R::Response, Unanswered>, &mut Outbox) + Send + 'static,
+    then: impl FnOnce(Result<R::Response, CallError>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
     let call = move |number| {
@@ -192,6 +192,6 @@ pub(crate) fn ask_broker<R: Request>(
     };
     out.post(ShareStateEvent::Call(OwnCall {
         call: Box::new(call),
-        then: Box::new(|answer, out| then(answer.decode::<R>(), out)),
+        then: Box::new(|response, out| then(response.decode::<R>(), out)),
     }));
 }

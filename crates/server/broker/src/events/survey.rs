@@ -4,7 +4,7 @@ use milena_group::{OffsetTable, SeenGroup};
 use milena_protocol::DescribeShareGroupOffsetsResponse;
 use milena_txn::Transactions;
 
-use super::peers::PeerAnswer;
+use super::peers::PeerResponse;
 
 #[derive(Debug)]
 pub enum SurveyEvent {
@@ -17,7 +17,7 @@ pub enum SurveyEvent {
     /// The transactional ids that are coordinated here.
     Transactions(Vec<Transactions>),
     /// The result of an end offset or timestamp lookup on another broker.
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     Stop,
 }
 

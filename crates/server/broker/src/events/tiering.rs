@@ -4,7 +4,7 @@ use bytes::Bytes;
 use milena_base::{TopicIdPartition, Uuid};
 use milena_tiered::{RemoteError, SegmentMetadata, StoreError};
 
-use super::peers::PeerAnswer;
+use super::peers::PeerResponse;
 
 #[derive(Debug)]
 pub enum TieringEvent {
@@ -13,7 +13,7 @@ pub enum TieringEvent {
     /// Committed metadata records deleted the topics of these partitions.
     TopicsDeleted(Vec<TopicIdPartition>),
     /// The result of a request for the metadata topic.
-    Answered(PeerAnswer),
+    Response(PeerResponse),
     /// The partitions of the metadata topic that this broker leads may have new records.
     Readable,
     /// An upload ended. The result is the segment's custom metadata.

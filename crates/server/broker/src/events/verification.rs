@@ -112,10 +112,10 @@ impl OwnRequest for VerificationRequest {
             && partitions.any(|result| result.partition_error_code == concurrent)
     }
 
-    fn answered(self, answer: Result<AddPartitionsToTxnResponse, ErrorCode>, out: &mut Outbox) {
-        let verdicts = match answer.map(|answer| (ErrorCode::from_code(answer.error_code), answer))
+    fn on_response(self, response: Result<AddPartitionsToTxnResponse, ErrorCode>, out: &mut Outbox) {
+        let verdicts = match response.map(|response| (ErrorCode::from_code(response.error_code), response))
         {
-            Ok((Some(ErrorCode::None), answer)) => self.verdicts(&answer),
+            Ok((Some(ErrorCode::None), response)) => self.verdicts(&response),
             Ok((error, _)) => self.all(error.unwrap_or(ErrorCode::UnknownServerError)),
             Err(error) => self.all(error),
         };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use milena_base::{BrokerId, ErrorCode, Uuid};
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_protocol::ControllerRegistrationRequest;
 use milena_protocol::broker_registration_request as broker;
 use milena_protocol::controller_registration_request as controller;
@@ -19,15 +19,15 @@ use crate::events::reply::Outbox;
 pub(super) struct ToLifecycle;
 
 impl Then for ToLifecycle {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox) {
-        match answer {
-            ControllerAnswer::BrokerRegistration(body) => {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
+        match response {
+            ControllerResponse::BrokerRegistration(body) => {
                 out.post(LifecycleEvent::Registered(Box::new(body)));
             }
-            ControllerAnswer::BrokerHeartbeat(body) => {
-                out.post(LifecycleEvent::HeartbeatAnswered(Box::new(body)));
+            ControllerResponse::BrokerHeartbeat(body) => {
+                out.post(LifecycleEvent::HeartbeatResponse(Box::new(body)));
             }
-            ControllerAnswer::ControllerRegistration(body) => {
+            ControllerResponse::ControllerRegistration(body) => {
                 out.post(LifecycleEvent::ControllerRegistered(body.error_code));
             }
             _ => {}

@@ -227,27 +227,27 @@ impl Lifecycle {
         out.post(ToControllerEvent::Ask(ask));
     }
 
-    fn on_registered(&mut self, answer: &BrokerRegistrationResponse, now: Now, out: &mut Outbox) {
+    fn on_registered(&mut self, response: &BrokerRegistrationResponse, now: Now, out: &mut Outbox) {
         self.in_flight = false;
         if self.state == LifecycleState::Gone {
             return;
         }
-        if answer.error_code != 0 {
-            self.is_rejected |= answer.error_code != ErrorCode::RequestTimedOut.code();
-            if answer.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
+        if response.error_code != 0 {
+            self.is_rejected |= response.error_code != ErrorCode::RequestTimedOut.code();
+            if response.error_code == ErrorCode::DuplicateBrokerRegistration.code() {
                 self.meet_former_self();
             } else {
-                self.complain("registration", answer.error_code);
+                self.complain("registration", response.error_code);
             }
             self.next_beat = now.mono + self.interval();
             return;
         }
-        self.epoch = answer.broker_epoch;
+        self.epoch = response.broker_epoch;
         if let Some(incarnation) = self.next_incarnation.take() {
             return self.register_anew(incarnation, now);
         }
         self.register_until = Instant::NEVER;
-        self.registered_at_offset = Offset(answer.broker_epoch);
+        self.registered_at_offset = Offset(response.broker_epoch);
         self.state = LifecycleState::CatchingUp;
         info!(epoch = self.epoch, "registered with the controller");
         out.post(Post::BrokerEpoch(self.epoch));
@@ -272,9 +272,9 @@ impl Lifecycle {
         }
     }
 
-    fn on_heartbeat_answer(
+    fn on_heartbeat_response(
         &mut self,
-        answer: &BrokerHeartbeatResponse,
+        response: &BrokerHeartbeatResponse,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -282,9 +282,9 @@ impl Lifecycle {
         if self.epoch < 0 || self.state == LifecycleState::Gone {
             return;
         }
-        if answer.error_code != 0 {
-            self.complain("heartbeat", answer.error_code);
-            let stale = answer.error_code == ErrorCode::StaleBrokerEpoch.code();
+        if response.error_code != 0 {
+            self.complain("heartbeat", response.error_code);
+            let stale = response.error_code == ErrorCode::StaleBrokerEpoch.code();
             if stale && !self.stopping {
                 self.state = LifecycleState::Starting;
                 self.register(out);
@@ -294,7 +294,7 @@ impl Lifecycle {
         if self.failed_dirs_sent == self.failed_dirs.len() {
             self.dirs_told_until = Instant::NEVER;
         }
-        if self.stopping && answer.should_shut_down {
+        if self.stopping && response.should_shut_down {
             self.state = LifecycleState::Gone;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
             out.post(Post::Left);
@@ -303,7 +303,7 @@ impl Lifecycle {
         if self.state == LifecycleState::Leaving {
             self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
         }
-        self.state = match (self.stopping, answer.is_caught_up, answer.is_fenced) {
+        self.state = match (self.stopping, response.is_caught_up, response.is_fenced) {
             (true, _, _) => LifecycleState::Leaving,
             (_, false, _) => LifecycleState::CatchingUp,
             (_, true, true) => LifecycleState::Fenced,
@@ -392,9 +392,9 @@ impl Mailbox for Lifecycle {
                     self.register(out);
                 }
             }
-            LifecycleEvent::Registered(answer) => self.on_registered(&answer, now, out),
-            LifecycleEvent::HeartbeatAnswered(answer) => {
-                self.on_heartbeat_answer(&answer, now, out)
+            LifecycleEvent::Registered(response) => self.on_registered(&response, now, out),
+            LifecycleEvent::HeartbeatResponse(response) => {
+                self.on_heartbeat_response(&response, now, out)
             }
             LifecycleEvent::ControllerRegistered(code) => {
                 if let Some(controller) = &mut self.controller {
@@ -653,7 +653,7 @@ mod tests {
             &mut out,
         );
         life.step(LifecycleEvent::Stop, now, &mut out);
-        let not_yet = LifecycleEvent::HeartbeatAnswered(Box::default());
+        let not_yet = LifecycleEvent::HeartbeatResponse(Box::default());
         life.step(not_yet, Now::from_millis(1_000, 0), &mut out);
         life.tick(Now::from_millis(3_999, 0), &mut out);
         assert!(!has_left(&out));

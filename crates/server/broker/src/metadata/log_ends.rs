@@ -20,7 +20,7 @@ use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::Outbox;
 
 /// This bit distinguishes the tags of these calls from those of the quorum's other calls.
@@ -163,10 +163,10 @@ impl LogEnds {
     /// Returns the result if the response finishes its query. A response that belongs to no query is returned as `Err`.
     pub fn on_response(
         &mut self,
-        response: PeerAnswer,
+        response: PeerResponse,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Option<QueryResult>, PeerAnswer> {
+    ) -> Result<Option<QueryResult>, PeerResponse> {
         let Some(mut pending) = self.pending.remove(&response.tag) else {
             return Err(response);
         };
@@ -240,7 +240,7 @@ impl PendingQuery {
     }
 
     /// The offsets of a ListOffsets response, without the partitions that have an error.
-    fn offsets(&self, response: PeerAnswer) -> Result<BTreeMap<TopicIdPartition, i64>, Unanswered> {
+    fn offsets(&self, response: PeerResponse) -> Result<BTreeMap<TopicIdPartition, i64>, CallError> {
         let ids = self.ids_by_name();
         let mut offsets = BTreeMap::new();
         for topic in response.decode::<ListOffsetsRequest>()?.topics {
@@ -253,7 +253,7 @@ impl PendingQuery {
         Ok(offsets)
     }
 
-    fn on_end_offsets(&mut self, response: PeerAnswer) -> Result<(), Unanswered> {
+    fn on_end_offsets(&mut self, response: PeerResponse) -> Result<(), CallError> {
         for (id, offset) in self.offsets(response)? {
             if offset > 0 {
                 self.end_offsets.insert(id, offset);
@@ -269,7 +269,7 @@ impl PendingQuery {
         Ok(())
     }
 
-    fn on_start_offsets(&mut self, response: PeerAnswer) -> Result<(), Unanswered> {
+    fn on_start_offsets(&mut self, response: PeerResponse) -> Result<(), CallError> {
         let starts = self.offsets(response)?;
         let ends = std::mem::take(&mut self.end_offsets);
         for queried in &self.query.partitions {
@@ -286,7 +286,7 @@ impl PendingQuery {
         Ok(())
     }
 
-    fn on_epochs(&mut self, response: PeerAnswer) -> Result<(), Unanswered> {
+    fn on_epochs(&mut self, response: PeerResponse) -> Result<(), CallError> {
         let response = response.decode::<FetchRequest>()?;
         let ids = self.ids_by_name();
         let mut searches = std::mem::take(&mut self.searches);
@@ -352,7 +352,7 @@ mod tests {
 
     use super::*;
     use crate::events::mailbox::Post;
-    use crate::events::peers::Answered;
+    use crate::events::peers::RawResponse;
 
     /// A log: the start offset of each leader epoch, and the log start and end offsets.
     struct Log {
@@ -428,12 +428,12 @@ mod tests {
         }
     }
 
-    fn respond(call: &PeerCall, body: &impl Message, version: i16) -> PeerAnswer {
+    fn respond(call: &PeerCall, body: &impl Message, version: i16) -> PeerResponse {
         let mut w = Writer::new();
         let header = ResponseHeader { correlation_id: 0 };
         header.encode(&mut w, 1).unwrap();
         body.encode(&mut w, version).unwrap();
-        call.end(Ok(Answered::new(version, w.into_bytes().unwrap())))
+        call.end(Ok(RawResponse::new(version, w.into_bytes().unwrap())))
     }
 
     fn sent(out: &mut Outbox) -> PeerCall {
@@ -533,7 +533,7 @@ mod tests {
         let ends = respond(&sent(&mut out), &offsets(&logs, |log| log.end), 9);
         assert_eq!(log_ends.on_response(ends, now, &mut out).unwrap(), None);
         let call = sent(&mut out);
-        let timeout = || call.end(Err(Unanswered::TimedOut));
+        let timeout = || call.end(Err(CallError::TimedOut));
         let result = log_ends.on_response(timeout(), now, &mut out).unwrap();
         assert_eq!(result, Some((query(&logs), BTreeMap::new())));
         assert!(log_ends.on_response(timeout(), now, &mut out).is_err());

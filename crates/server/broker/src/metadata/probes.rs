@@ -13,7 +13,7 @@ use milena_base::{BrokerId, Instant, Now};
 use milena_controller::ControllerRequest;
 use milena_protocol::ApiVersionsRequest;
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the tags of probes, and never in those of the quorum's own calls.
@@ -116,19 +116,19 @@ impl Probes {
     }
 
     /// Returns the result of a probe, or `None` if the response belongs to another call.
-    pub fn answered(&mut self, answer: &PeerAnswer, now: Now, out: &mut Outbox) -> Option<Probed> {
-        if answer.tag & PROBE == 0 {
+    pub fn on_response(&mut self, response: &PeerResponse, now: Now, out: &mut Outbox) -> Option<Probed> {
+        if response.tag & PROBE == 0 {
             return None;
         }
-        let broker = (answer.tag & u64::from(u32::MAX)) as u32 as i32;
+        let broker = (response.tag & u64::from(u32::MAX)) as u32 as i32;
         let watched = self.0.entry(broker).or_default();
         watched.probed = false;
         let lost_at = watched.lost_at.filter(|_| watched.reached);
-        let gone = matches!(answer.result, Err(Unanswered::Refused));
-        match answer.result {
+        let gone = matches!(response.result, Err(CallError::Refused));
+        match response.result {
             Ok(_) => (watched.reached, watched.lost_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
-            Err(Unanswered::Unreachable) if lost_at.is_some_and(|at| now.mono < at + TIMEOUT) => {
+            Err(CallError::Unreachable) if lost_at.is_some_and(|at| now.mono < at + TIMEOUT) => {
                 self.send(broker, now, out);
             }
             Err(_) => {}
@@ -147,7 +147,7 @@ mod tests {
 
     use super::*;
     use crate::events::mailbox::Post;
-    use crate::events::peers::Answered;
+    use crate::events::peers::RawResponse;
 
     fn beat(probes: &mut Probes, connection: u64, at: Now, out: &mut Outbox) {
         let request = BrokerHeartbeatRequest {
@@ -174,8 +174,8 @@ mod tests {
         }
     }
 
-    fn there() -> Result<Answered, Unanswered> {
-        Ok(Answered::new(4, Default::default()))
+    fn there() -> Result<RawResponse, CallError> {
+        Ok(RawResponse::new(4, Default::default()))
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
         let first = sent(&mut out);
         beat(&mut probes, 7, at(2), &mut out);
         assert!(out.posts.is_empty(), "one is under way");
-        probes.answered(&first.end(there()), at(3), &mut out);
+        probes.on_response(&first.end(there()), at(3), &mut out);
         beat(&mut probes, 7, at(4), &mut out);
         assert!(out.posts.is_empty(), "it was reached");
 
@@ -194,10 +194,10 @@ mod tests {
         assert!(out.posts.is_empty(), "it is not the owner");
         probes.hung_up(ConnectionId(7), at(6), &mut out);
         let second = sent(&mut out);
-        probes.answered(&second.end(Err(Unanswered::Unreachable)), at(7), &mut out);
+        probes.on_response(&second.end(Err(CallError::Unreachable)), at(7), &mut out);
         let third = sent(&mut out);
-        let refused = third.end(Err(Unanswered::Refused));
-        let probed = probes.answered(&refused, at(8), &mut out).unwrap();
+        let refused = third.end(Err(CallError::Refused));
+        let probed = probes.on_response(&refused, at(8), &mut out).unwrap();
         let lost_at = Some(at(6).mono);
         let gone = Probed {
             broker: 3,
@@ -207,7 +207,7 @@ mod tests {
         assert_eq!(probed, gone);
         let mut other = refused;
         other.tag = 7;
-        assert!(probes.answered(&other, at(9), &mut out).is_none());
+        assert!(probes.on_response(&other, at(9), &mut out).is_none());
     }
 
     #[test]
@@ -215,21 +215,21 @@ mod tests {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
         beat(&mut probes, 7, at(1), &mut out);
-        let refused = sent(&mut out).end(Err(Unanswered::Refused));
-        let probed = probes.answered(&refused, at(2), &mut out).unwrap();
+        let refused = sent(&mut out).end(Err(CallError::Refused));
+        let probed = probes.on_response(&refused, at(2), &mut out).unwrap();
         assert_eq!((probed.gone, probed.lost_at), (true, None));
         probes.hung_up(ConnectionId(7), at(3), &mut out);
-        let refused = sent(&mut out).end(Err(Unanswered::Refused));
-        let probed = probes.answered(&refused, at(4), &mut out).unwrap();
+        let refused = sent(&mut out).end(Err(CallError::Refused));
+        let probed = probes.on_response(&refused, at(4), &mut out).unwrap();
         assert_eq!(probed.lost_at, None, "it was never reachable from here");
 
         beat(&mut probes, 8, at(5), &mut out);
-        probes.answered(&sent(&mut out).end(there()), at(6), &mut out);
+        probes.on_response(&sent(&mut out).end(there()), at(6), &mut out);
         probes.hung_up(ConnectionId(8), at(7), &mut out);
         let probe = sent(&mut out);
         beat(&mut probes, 9, at(8), &mut out);
-        let refused = probe.end(Err(Unanswered::Refused));
-        let probed = probes.answered(&refused, at(9), &mut out).unwrap();
+        let refused = probe.end(Err(CallError::Refused));
+        let probed = probes.on_response(&refused, at(9), &mut out).unwrap();
         assert_eq!(
             probed.lost_at, None,
             "it sends heartbeats over another connection"

@@ -446,8 +446,8 @@ impl Mailbox for Publisher {
                 self.begin(now, out);
                 return self.warn_of_strays();
             }
-            MetadataEvent::Answers(answers) => {
-                out.replies.extend(answers);
+            MetadataEvent::Responses(responses) => {
+                out.replies.extend(responses);
                 return;
             }
             MetadataEvent::NotOpened(id) => return self.unopened.note(id, now),

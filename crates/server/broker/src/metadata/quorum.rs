@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset};
-use milena_controller::{Controller, ControllerAnswer, ControllerRequest, LogLine};
+use milena_controller::{Controller, ControllerResponse, ControllerRequest, LogLine};
 use milena_metadata::{Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_raft::{
@@ -24,7 +24,7 @@ use crate::broker::Broker;
 use crate::events::ask::{Ask, QuorumRequest};
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
-use crate::events::peers::PeerAnswer;
+use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::upkeep::Chore;
 use crate::metadata::log_ends::LogEnds;
@@ -47,7 +47,7 @@ const NOTICES_MAX: usize = 100;
 
 struct Parked {
     ask: Box<Ask>,
-    answer: ControllerAnswer,
+    response: ControllerResponse,
 }
 
 /// The quorum's mailbox.
@@ -174,7 +174,7 @@ impl Quorum {
                     self.calls
                         .send(to, correlation, request, deadline, &controllers, out);
                 }
-                Effect::Answer { token, response } => self.answer_quorum(token, response, out),
+                Effect::Respond { token, response } => self.send_raft_response(token, response, out),
                 Effect::Leader(leader) => {
                     let (id, role) = (leader.leader.map_or(-1, |id| id.0), self.raft.role_name());
                     info!(leader = id, epoch = leader.epoch.0, role, "quorum");
@@ -495,16 +495,16 @@ impl Quorum {
             && *entry.key() <= committed
         {
             for parked in entry.remove() {
-                parked.ask.answer(parked.answer, out);
+                parked.ask.respond(parked.response, out);
             }
         }
-        let answers = out.replies.split_off(others);
-        if !answers.is_empty() {
-            out.post(MetadataEvent::Answers(answers));
+        let responses = out.replies.split_off(others);
+        if !responses.is_empty() {
+            out.post(MetadataEvent::Responses(responses));
         }
     }
 
-    fn answer_quorum(&mut self, token: u64, mut response: RaftResponse, out: &mut Outbox) {
+    fn send_raft_response(&mut self, token: u64, mut response: RaftResponse, out: &mut Outbox) {
         let Some((to, listener)) = self.asked.remove(&token) else {
             return;
         };
@@ -557,11 +557,11 @@ impl Quorum {
         let mut effects = Vec::new();
         match event {
             QuorumEvent::Ask(ask) => self.ask(ask, now, out)?,
-            QuorumEvent::Answered(answer) => {
-                if let Some(probed) = self.probes.answered(&answer, now, out) {
+            QuorumEvent::Response(response) => {
+                if let Some(probed) = self.probes.on_response(&response, now, out) {
                     self.probed(&probed, now);
-                } else if let Some(answer) = self.take_log_ends(answer, now, out)
-                    && let Some(event) = self.calls.answered(answer)
+                } else if let Some(response) = self.take_log_ends(response, now, out)
+                    && let Some(event) = self.calls.on_response(response)
                 {
                     self.raft.step(event, now, &mut effects)?;
                 }
@@ -607,11 +607,11 @@ impl Quorum {
     /// Consumes a response to a log end query, and returns any other response.
     fn take_log_ends(
         &mut self,
-        answer: PeerAnswer,
+        response: PeerResponse,
         now: Now,
         out: &mut Outbox,
-    ) -> Option<PeerAnswer> {
-        match self.log_ends.on_response(answer, now, out) {
+    ) -> Option<PeerResponse> {
+        match self.log_ends.on_response(response, now, out) {
             Err(other) => return Some(other),
             Ok(Some((query, ends))) => self.controller.on_log_ends(&query, &ends, now),
             Ok(None) => {}

@@ -8,10 +8,10 @@ use milena_protocol::{
     EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     UpdateRaftVoterRequest, VoteRequest,
 };
-use milena_raft::{Event, Peer, RaftRequest, RaftResponse, Unanswered as Unheard};
+use milena_raft::{Event, Peer, RaftRequest, RaftResponse, CallError as Unheard};
 
 use crate::events::ask::QuorumRequest;
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall, Unanswered};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::Outbox;
 use crate::view::addresses::Controllers;
 
@@ -76,12 +76,12 @@ impl RaftCalls {
     }
 
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
-    pub fn answered(&mut self, answer: PeerAnswer) -> Option<Event> {
-        let correlation = answer.tag;
+    pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
+        let correlation = response.tag;
         let Sent { api, peer, is_told } = self.sent.remove(&correlation)?;
-        let result = decode(api, answer).map_err(|why| match why {
-            Unanswered::UnsupportedVersion => Unheard::UnsupportedVersion,
-            Unanswered::Refused => Unheard::Refused,
+        let result = decode(api, response).map_err(|why| match why {
+            CallError::UnsupportedVersion => Unheard::UnsupportedVersion,
+            CallError::Refused => Unheard::Refused,
             _ => Unheard::Unreachable,
         });
         if matches!(result, Err(Unheard::Refused | Unheard::Unreachable)) {
@@ -98,24 +98,24 @@ impl RaftCalls {
     }
 }
 
-fn decode(api: ApiKey, answer: PeerAnswer) -> Result<RaftResponse, Unanswered> {
+fn decode(api: ApiKey, response: PeerResponse) -> Result<RaftResponse, CallError> {
     Ok(match api {
-        ApiKey::Vote => RaftResponse::Vote(answer.decode::<VoteRequest>()?),
+        ApiKey::Vote => RaftResponse::Vote(response.decode::<VoteRequest>()?),
         ApiKey::BeginQuorumEpoch => {
-            RaftResponse::BeginQuorumEpoch(answer.decode::<BeginQuorumEpochRequest>()?)
+            RaftResponse::BeginQuorumEpoch(response.decode::<BeginQuorumEpochRequest>()?)
         }
         ApiKey::EndQuorumEpoch => {
-            RaftResponse::EndQuorumEpoch(answer.decode::<EndQuorumEpochRequest>()?)
+            RaftResponse::EndQuorumEpoch(response.decode::<EndQuorumEpochRequest>()?)
         }
-        ApiKey::Fetch => RaftResponse::Fetch(answer.decode::<FetchRequest>()?),
-        ApiKey::AddRaftVoter => RaftResponse::AddRaftVoter(answer.decode::<AddRaftVoterRequest>()?),
+        ApiKey::Fetch => RaftResponse::Fetch(response.decode::<FetchRequest>()?),
+        ApiKey::AddRaftVoter => RaftResponse::AddRaftVoter(response.decode::<AddRaftVoterRequest>()?),
         ApiKey::RemoveRaftVoter => {
-            RaftResponse::RemoveRaftVoter(answer.decode::<RemoveRaftVoterRequest>()?)
+            RaftResponse::RemoveRaftVoter(response.decode::<RemoveRaftVoterRequest>()?)
         }
         ApiKey::UpdateRaftVoter => {
-            RaftResponse::UpdateRaftVoter(answer.decode::<UpdateRaftVoterRequest>()?)
+            RaftResponse::UpdateRaftVoter(response.decode::<UpdateRaftVoterRequest>()?)
         }
-        ApiKey::ApiVersions => RaftResponse::ApiVersions(answer.decode::<ApiVersionsRequest>()?),
-        _ => RaftResponse::FetchSnapshot(answer.decode::<FetchSnapshotRequest>()?),
+        ApiKey::ApiVersions => RaftResponse::ApiVersions(response.decode::<ApiVersionsRequest>()?),
+        _ => RaftResponse::FetchSnapshot(response.decode::<FetchSnapshotRequest>()?),
     })
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_connection::call;
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_protocol::{ApiKey, EnvelopeRequest};
 use tracing::debug;
 
@@ -19,7 +19,7 @@ use crate::events::caller::Caller;
 use crate::events::mailbox::Mailbox;
 use crate::events::metadata::{ActiveController, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::{
-    Answered, Asker, Lane, PeerAddress, PeerAnswer, PeerCall, PeerRequest, Unanswered,
+    RawResponse, Asker, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
 };
 use crate::events::reply::Outbox;
 
@@ -134,20 +134,20 @@ impl ToController {
         out.call(call);
     }
 
-    fn answered(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
-        let Some(ask) = self.sent.remove(&answer.tag) else {
+    fn on_response(&mut self, peer_response: PeerResponse, now: Now, out: &mut Outbox) {
+        let Some(ask) = self.sent.remove(&peer_response.tag) else {
             return;
         };
         let enveloped = ask.client.is_some();
-        let taken = match answer.result {
-            Err(Unanswered::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
-            Err(Unanswered::Overloaded) => Err(ErrorCode::RequestTimedOut),
+        let taken = match peer_response.result {
+            Err(CallError::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
+            Err(CallError::Overloaded) => Err(ErrorCode::RequestTimedOut),
             Err(why) => {
                 debug!(api = %ask.wanted.api(), ?why, "the controller did not respond");
                 return self.again(ask, now, out);
             }
-            Ok(answered) if enveloped => open_envelope(answered, &ask),
-            Ok(answered) => body(answered, ask.wanted.api()),
+            Ok(raw) if enveloped => open_envelope(raw, &ask),
+            Ok(raw) => body(raw, ask.wanted.api()),
         };
         match taken {
             Err(ErrorCode::NotController) => self.again(ask, now, out),
@@ -171,18 +171,18 @@ impl ToController {
             && !may_hold_back(ask.wanted.api())
         {
             let to = client.caller.to;
-            let reply = to.answer_with(|w| {
+            let reply = to.respond_with(|w| {
                 w.raw(&body);
                 Ok(())
             });
             out.replies.push((to, reply));
             return;
         }
-        match ControllerAnswer::decode(ask.wanted.api(), body, version) {
-            Ok(Some(answer)) if answer.is_not_controller() => self.again(ask, now, out),
-            Ok(Some(answer)) => {
-                ask.hold_back(answer.throttle_time_ms());
-                ask.answer(answer, out);
+        match ControllerResponse::decode(ask.wanted.api(), body, version) {
+            Ok(Some(response)) if response.is_not_controller() => self.again(ask, now, out),
+            Ok(Some(response)) => {
+                ask.hold_back(response.throttle_time_ms());
+                ask.respond(response, out);
             }
             Ok(None) | Err(_) => ask.refuse(ErrorCode::UnknownServerError, out),
         }
@@ -262,16 +262,16 @@ fn envelope(ask: &Ask, client: &Caller) -> Result<EnvelopeRequest, milena_protoc
     })
 }
 
-fn body(answered: Answered, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
-    let version = answered.version;
-    let body = answered.body(api);
+fn body(raw: RawResponse, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
+    let version = raw.version;
+    let body = raw.body(api);
     body.map(|body| (version, body))
         .map_err(|_| ErrorCode::UnknownServerError)
 }
 
-fn open_envelope(answered: Answered, ask: &Ask) -> Result<(i16, Bytes), ErrorCode> {
+fn open_envelope(raw: RawResponse, ask: &Ask) -> Result<(i16, Bytes), ErrorCode> {
     let malformed = ErrorCode::UnknownServerError;
-    let envelope = answered
+    let envelope = raw
         .decode::<EnvelopeRequest>()
         .map_err(|_| malformed)?;
     match ErrorCode::from_code(envelope.error_code) {
@@ -302,8 +302,8 @@ impl Mailbox for ToController {
                     out.post(LifecycleEvent::ControllerReady);
                 }
             }
-            ToControllerEvent::Answered(answer) => {
-                self.answered(answer, now, out);
+            ToControllerEvent::Response(response) => {
+                self.on_response(response, now, out);
                 self.expire(now, out);
             }
             ToControllerEvent::Stop => self.stopped = true,

@@ -91,7 +91,7 @@ static COUNTED: [Counted; 8] = [
         "request",
         "request",
         "Responses that were sent",
-        |traffic| { traffic.answers }
+        |traffic| { traffic.responses }
     ),
     counted!(
         "response",

@@ -72,7 +72,7 @@ static DISTRIBUTIONS: [(Distribution, Of); 8] = [
             1_000,
             "Milliseconds that a response waited in the queue."
         ),
-        |times| &times.answer_queued,
+        |times| &times.response_queued,
     ),
     (
         distribution!(

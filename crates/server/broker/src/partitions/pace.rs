@@ -33,7 +33,7 @@ const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// A longer gap between checks means that the whole process was paused, which says nothing about a device.
 const LOOKS_APART_MAX: Duration = Duration::from_secs(1);
 
-const ANSWERS: u8 = 0;
+const RESPONSIVE: u8 = 0;
 const SLOW: u8 = 1;
 const SILENT: u8 = 2;
 
@@ -147,7 +147,7 @@ impl PaceWatch {
         let stage = match now.mono.since(seen.since) {
             silence if silence >= SILENT_AFTER => SILENT,
             silence if silence >= SLOW_AFTER => SLOW,
-            _ => ANSWERS,
+            _ => RESPONSIVE,
         };
         let path = dir.log_dir.path().display();
         let before = dir.pace.stage.swap(stage, Ordering::AcqRel);
@@ -193,8 +193,8 @@ impl PaceWatch {
     fn give_up(&mut self, index: usize, out: &mut Outbox) {
         let dirs = &self.partitions.dirs;
         let path = dirs.get(index).log_dir.path();
-        let answers = |dir: &Dir| !dir.is_offline() && !dir.pace.is_silent();
-        if dirs.all().iter().any(answers) {
+        let is_responsive = |dir: &Dir| !dir.is_offline() && !dir.pace.is_silent();
+        if dirs.all().iter().any(is_responsive) {
             let why = std::io::ErrorKind::TimedOut.into();
             return self.partitions.take_offline(&Fault::new(path, why), out);
         }
@@ -230,7 +230,7 @@ impl Partitions {
     }
 
     /// All hosted partitions except those in silent directories.
-    pub(crate) fn all_answering(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
+    pub(crate) fn all_responsive(&self) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         let mut all = self.all_hosted();
         all.retain(|(_, hosted)| !self.is_silent(hosted));
         all

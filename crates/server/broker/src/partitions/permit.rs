@@ -8,7 +8,7 @@ use milena_base::{ErrorCode, Now};
 use milena_log::AppendOrigin;
 use milena_records::ValidBatch;
 use milena_replica::{
-    AppendRefused, Appended, FetchNote, FollowerFetched, Partition, PartitionRead, ReadAnswer,
+    AppendRefused, Appended, FetchNote, FollowerFetched, Partition, PartitionRead, ReadResult,
     ReadRefused, TransactionCheck,
 };
 
@@ -51,7 +51,7 @@ impl<'a> ReadPermit<'a> {
         self,
         partition: &Partition,
         wanted: PartitionRead,
-    ) -> Result<ReadAnswer, ReadRefused> {
+    ) -> Result<ReadResult, ReadRefused> {
         if self
             .topic
             .is_some_and(|topic| topic != partition.name.topic)
@@ -68,7 +68,7 @@ impl<'a> ReadPermit<'a> {
         wanted: PartitionRead,
         note: &FetchNote,
         now: Now,
-    ) -> Result<(ReadAnswer, FollowerFetched), ReadRefused> {
+    ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
         if self.topic.is_some() {
             return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
         }

@@ -13,7 +13,7 @@ use milena_log::{LogReader, ReadError};
 use milena_metrics::Recent;
 use milena_quota::{Rate, Windows};
 use milena_records::batches;
-use milena_replica::{PartitionRead, ReadAnswer, ReadRefused};
+use milena_replica::{PartitionRead, ReadResult, ReadRefused};
 use milena_tiered::{
     RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata, StoreError,
 };
@@ -136,13 +136,13 @@ impl RemoteReads {
     pub(crate) fn read(
         self: &Arc<Self>,
         mut read: ConsumerRead<'_>,
-        local: impl Fn(PartitionRead) -> Result<ReadAnswer, ReadRefused>,
+        local: impl Fn(PartitionRead) -> Result<ReadResult, ReadRefused>,
         out: &mut Outbox,
-    ) -> Result<(ReadAnswer, Option<RemoteRead>), ReadRefused> {
+    ) -> Result<(ReadResult, Option<RemoteRead>), ReadRefused> {
         loop {
-            let mut answer = local(read.wanted)?;
-            let Some(bound) = answer.remote_bound else {
-                return Ok((answer, None));
+            let mut result = local(read.wanted)?;
+            let Some(bound) = result.remote_bound else {
+                return Ok((result, None));
             };
             let bytes_max = read
                 .wanted
@@ -151,7 +151,7 @@ impl RemoteReads {
                 .min(READ_BYTES_MAX);
             let has_room = read.remote_bytes_max > 0 && (bytes_max > 0 || read.wanted.at_least_one);
             if !has_room || self.is_quota_spent(read.now) {
-                return Ok((answer, Some(RemoteRead::Skipped)));
+                return Ok((result, Some(RemoteRead::Skipped)));
             }
             let range = RecordRange {
                 offset: read.wanted.offset,
@@ -160,9 +160,9 @@ impl RemoteReads {
                 at_least_one: true,
             };
             let (key, end, download) =
-                match self.download(&read, range, answer.aborted.is_some(), out) {
+                match self.download(&read, range, result.aborted.is_some(), out) {
                     Ok(found) => found,
-                    Err(outcome) => return Ok((answer, Some(outcome))),
+                    Err(outcome) => return Ok((result, Some(outcome))),
                 };
             if download.batches.is_empty() && end < bound {
                 read.wanted.offset = end; // compaction removed the rest of the segment before it was uploaded
@@ -174,11 +174,11 @@ impl RemoteReads {
                 read.wanted.at_least_one,
             );
             if bytes.is_empty() {
-                return Ok((answer, Some(RemoteRead::Skipped)));
+                return Ok((result, Some(RemoteRead::Skipped)));
             }
-            answer.aborted = answer.aborted.map(|_| download.aborted);
+            result.aborted = result.aborted.map(|_| download.aborted);
             return Ok((
-                answer,
+                result,
                 Some(RemoteRead::Records(RemoteBatches { key, bytes })),
             ));
         }

@@ -5,7 +5,7 @@
 //! Both mailboxes are sharded by partition in the same way, so a replica always passes between the same two shards. All
 //! fetchers of a shard share its thread, because appends only write to the page cache.
 
-mod answers;
+mod responses;
 mod catch_up;
 mod copier;
 mod remote_start;
@@ -103,7 +103,7 @@ impl Mailbox for Followers {
                 self.copier.reconfigured(now, out);
                 out.post(CatchUpEvent::Reconfigured);
             }
-            FollowersEvent::Answered(answer) => drop(self.copier.answered(answer, now, out)),
+            FollowersEvent::Response(response) => drop(self.copier.on_response(response, now, out)),
             FollowersEvent::Stop => self.stopped = true,
         }
     }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Plant, TopicIdPartition, planted};
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_protocol::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use milena_protocol::alter_partition_response::PartitionData as Answered;
+use milena_protocol::alter_partition_response::PartitionData as PartitionResult;
 use milena_protocol::{AlterPartitionRequest, AlterPartitionResponse};
-use milena_replica::{IsrAnswer, IsrProposal};
+use milena_replica::{IsrResult, IsrProposal};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
@@ -26,16 +26,16 @@ use crate::view::View;
 /// The retry backoff after no response or a top-level error (50 ms, as in Kafka).
 const PAUSE: Duration = Duration::from_millis(50);
 /// The request timeout.
-const ANSWER_WAIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes the response to this mailbox, with the number of its request.
 #[derive(Debug)]
 struct ToInSync(u64);
 
 impl Then for ToInSync {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox) {
-        if let ControllerAnswer::AlterPartition(body) = answer {
-            out.post(InSyncEvent::Answered(self.0, Box::new(body)));
+    fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
+        if let ControllerResponse::AlterPartition(body) = response {
+            out.post(InSyncEvent::Response(self.0, Box::new(body)));
         }
     }
 }
@@ -156,13 +156,13 @@ impl InSync {
             return;
         }
         let request = request(&broker.view, &proposals);
-        self.in_flight = Some((proposals, now.mono + ANSWER_WAIT));
+        self.in_flight = Some((proposals, now.mono + REQUEST_TIMEOUT));
         self.request_number += 1;
         let then = Arc::new(ToInSync(self.request_number));
         self.broker.view.ask_controller(request, Some(then), out);
     }
 
-    fn answered(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {
+    fn on_response(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {
         let Some((proposals, _)) = self.in_flight.take() else {
             return; // the request has already timed out
         };
@@ -170,18 +170,18 @@ impl InSync {
             warn!("AlterPartition was refused: {}", name(response.error_code));
             return self.again(proposals, now);
         }
-        let mut answers = BTreeMap::new();
+        let mut results = BTreeMap::new();
         for topic in &response.topics {
             for data in &topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-                answers.insert(id, data);
+                results.insert(id, data);
             }
         }
         for (id, proposal) in proposals {
             let Some(hosted) = self.broker.partitions.hosted(id) else {
                 continue;
             };
-            match answers
+            match results
                 .get(&id)
                 .filter(|_| !self.broker.partitions.is_slow(&hosted))
             {
@@ -196,7 +196,7 @@ impl InSync {
         id: TopicIdPartition,
         hosted: &Hosted,
         proposal: IsrProposal,
-        data: &Answered,
+        data: &PartitionResult,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -209,10 +209,10 @@ impl InSync {
             ErrorCode::None => {}
             _ => counts.failed.one(),
         }
-        let answer = match code {
+        let result = match code {
             ErrorCode::None => {
                 info!(%partition, isr = ?data.isr, partition_epoch = data.partition_epoch, "in-sync replicas");
-                IsrAnswer::Committed {
+                IsrResult::Committed {
                     leader_epoch: Epoch(data.leader_epoch),
                     partition_epoch: data.partition_epoch,
                     isr: data.isr.iter().map(|id| BrokerId(*id)).collect(),
@@ -220,10 +220,10 @@ impl InSync {
             }
             code => {
                 info!(%partition, "a change of the in-sync replicas was refused: {}", code.name());
-                IsrAnswer::Failed(code)
+                IsrResult::Failed(code)
             }
         };
-        let (moved, again) = hosted.partition.on_isr_answer(&proposal, &answer);
+        let (moved, again) = hosted.partition.on_isr_result(&proposal, &result);
         // Wake waiters even if the high watermark did not move, because a produce may have been waiting for removed
         // replicas.
         if moved {
@@ -296,8 +296,8 @@ impl Mailbox for InSync {
         match event {
             InSyncEvent::Look(id) => self.look(id, now, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
-            InSyncEvent::Answered(number, _) if number != self.request_number => {}
-            InSyncEvent::Answered(_, response) => self.answered(&response, now, out),
+            InSyncEvent::Response(number, _) if number != self.request_number => {}
+            InSyncEvent::Response(_, response) => self.on_response(&response, now, out),
             InSyncEvent::Stop => self.stopped = true,
         }
         self.send(now, out);

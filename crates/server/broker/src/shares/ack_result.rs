@@ -21,7 +21,7 @@ struct Open {
 /// One partition's pending part of the response.
 pub(crate) struct AckResult {
     id: TopicIdPartition,
-    answer: Arc<Mutex<Open>>,
+    state: Arc<Mutex<Open>>,
 }
 
 impl fmt::Debug for AckResult {
@@ -33,20 +33,20 @@ impl fmt::Debug for AckResult {
 impl AckResult {
     /// Creates one for each partition. `then` is called with all their results and those in `known`.
     pub fn of_each(ids: &[TopicIdPartition], known: PartitionErrors, then: Then) -> Vec<AckResult> {
-        let answer = Arc::new(Mutex::new(Open {
+        let state = Arc::new(Mutex::new(Open {
             missing: ids.len(),
             results: known,
             then: Some(then),
         }));
         let result = ids.iter().map(|id| AckResult {
             id: *id,
-            answer: answer.clone(),
+            state: state.clone(),
         });
         result.collect()
     }
 
     pub fn complete(self, error: ErrorCode, now: Now, out: &mut Outbox) {
-        let mut open = self.answer.lock().expect("no panic while held");
+        let mut open = self.state.lock().expect("no panic while held");
         open.results.push((self.id, error));
         open.missing -= 1;
         if open.missing > 0 {

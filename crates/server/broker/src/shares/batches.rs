@@ -6,7 +6,7 @@ use std::io;
 use milena_base::{Offset, Timestamp};
 use milena_disk::FileSlice;
 use milena_records::{BatchHeader, HEADER_BYTES, Limits, batches};
-use milena_replica::{Isolation, Partition, PartitionRead, ReadAnswer, ReadFrom};
+use milena_replica::{Isolation, Partition, PartitionRead, ReadResult, ReadFrom};
 use milena_share::LogBatch;
 
 /// The size of one read, which covers many small batches or the header of a large one.
@@ -37,7 +37,7 @@ impl Scanned {
 }
 
 /// Reads batch headers until they cover `records_max` visible records from the offset `from` on.
-pub(super) fn scan(read: &ReadAnswer, from: i64, records_max: i64) -> io::Result<Scanned> {
+pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result<Scanned> {
     let mut scanned = Scanned {
         batches: Vec::new(),
         positions: Vec::new(),
@@ -134,7 +134,7 @@ struct Aborted {
 }
 
 impl Aborted {
-    fn of(read: &ReadAnswer) -> Aborted {
+    fn of(read: &ReadResult) -> Aborted {
         let mut coming = read.aborted.clone().unwrap_or_default();
         coming.sort_by_key(|(_, first)| std::cmp::Reverse(*first));
         Aborted {

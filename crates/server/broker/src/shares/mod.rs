@@ -26,7 +26,7 @@ use ack_result::{AckResult, PartitionErrors, Then};
 use group_rules::{AllRules, GroupRules};
 use leader::{Registry, ShareLeader};
 use sessions::{Member, Sessions};
-use waiting_fetch::{Answer, ShareFetchParameters, ShareFetchResult, WaitingFetch};
+use waiting_fetch::{FetchCallback, ShareFetchParameters, ShareFetchResult, WaitingFetch};
 
 /// The share partitions that this broker leads and the members that fetch from it. All request threads share it.
 pub struct Shares {
@@ -92,7 +92,7 @@ impl Shares {
         group: &Str,
         ids: &[TopicIdPartition],
         wanted: ShareFetchParameters,
-        answer: Answer,
+        callback: FetchCallback,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -103,7 +103,7 @@ impl Shares {
                 Err(code) => refused.push((*id, code)),
             }
         }
-        let fetch = WaitingFetch::new(wanted, leaders, refused, answer, self.waiting.clone());
+        let fetch = WaitingFetch::new(wanted, leaders, refused, callback, self.waiting.clone());
         fetch.go(now, out);
     }
 

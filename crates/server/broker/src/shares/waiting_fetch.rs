@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_protocol::Str;
-use milena_replica::{PartitionRead, ReadAnswer, ReadRefused};
+use milena_replica::{PartitionRead, ReadResult, ReadRefused};
 use milena_share::{AcquireRequest, Acquired, Acquisition};
 
 use super::batches::{not_before, scan};
@@ -63,7 +63,7 @@ impl ShareFetchResult {
 }
 
 /// Sends the response.
-pub(crate) type Answer = Box<dyn FnOnce(ShareFetchResult, Now, &mut Outbox) + Send>;
+pub(crate) type FetchCallback = Box<dyn FnOnce(ShareFetchResult, Now, &mut Outbox) + Send>;
 
 /// A fetch in progress. It waits in the queue of each of its share partitions, and is parked until its deadline.
 pub(crate) struct WaitingFetch {
@@ -71,7 +71,7 @@ pub(crate) struct WaitingFetch {
     /// The share partitions that this broker leads, in the order in which they are read.
     leaders: Vec<Arc<ShareLeader>>,
     refused: Vec<(TopicIdPartition, ErrorCode)>,
-    answer: Mutex<Option<Answer>>,
+    callback: Mutex<Option<FetchCallback>>,
     waiting: Arc<Waiting>,
     parked: OnceLock<WaiterId>,
 }
@@ -117,14 +117,14 @@ impl WaitingFetch {
         wanted: ShareFetchParameters,
         leaders: Vec<Arc<ShareLeader>>,
         refused: Vec<(TopicIdPartition, ErrorCode)>,
-        answer: Answer,
+        callback: FetchCallback,
         waiting: Arc<Waiting>,
     ) -> Arc<WaitingFetch> {
         Arc::new(WaitingFetch {
             wanted,
             leaders,
             refused,
-            answer: Mutex::new(Some(answer)),
+            callback: Mutex::new(Some(callback)),
             waiting,
             parked: OnceLock::new(),
         })
@@ -177,8 +177,8 @@ impl WaitingFetch {
         if !self.waiting.take(*id) {
             return;
         }
-        let answer = self.answer.lock().expect("no panic while held").take();
-        let Some(answer) = answer else {
+        let callback = self.callback.lock().expect("no panic while held").take();
+        let Some(callback) = callback else {
             return;
         };
         let again = WaitingFetch::new(
@@ -189,16 +189,16 @@ impl WaitingFetch {
             },
             self.leaders.clone(),
             self.refused.clone(),
-            answer,
+            callback,
             self.waiting.clone(),
         );
         again.go(now, out);
     }
 
     fn reply(&self, found: ShareFetchResult, now: Now, out: &mut Outbox) {
-        let answer = self.answer.lock().expect("no panic while held").take();
-        if let Some(answer) = answer {
-            answer(found, now, out);
+        let callback = self.callback.lock().expect("no panic while held").take();
+        if let Some(callback) = callback {
+            callback(found, now, out);
         }
     }
 
@@ -269,7 +269,7 @@ impl WaitingFetch {
         wanted: PartitionRead,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(ReadAnswer, Option<ReadKey>), ReadRefused> {
+    ) -> Result<(ReadResult, Option<ReadKey>), ReadRefused> {
         let read = ConsumerRead {
             hosted: &leader.hosted,
             wanted,
@@ -277,12 +277,12 @@ impl WaitingFetch {
             now,
         };
         let local = |wanted| permit.read(&leader.hosted.partition, wanted);
-        let (mut answer, remote) = leader.remote().read(read, local, out)?;
+        let (mut result, remote) = leader.remote().read(read, local, out)?;
         let Some(RemoteRead::Records(batches)) = remote else {
-            return Ok((answer, None));
+            return Ok((result, None));
         };
-        answer.slice = Some(batches.slice());
-        Ok((answer, Some(batches.key)))
+        result.slice = Some(batches.slice());
+        Ok((result, Some(batches.key)))
     }
 
     /// Acquires the available records.
@@ -382,7 +382,7 @@ impl WaitingFetch {
     fn take(
         &self,
         leader: &ShareLeader,
-        (from, read): (i64, &ReadAnswer),
+        (from, read): (i64, &ReadResult),
         rules: &GroupRules,
         (records_max, scan_max): (i64, i64),
         now: Now,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::{Instant, Offset, Uuid};
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_metadata::ConfigResource;
 use milena_protocol::IncrementalAlterConfigsRequest;
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -44,8 +44,8 @@ pub(super) struct Adoption {
 struct Refusal(Mutex<Option<String>>);
 
 impl Then for Refusal {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
-        if let ControllerAnswer::IncrementalAlterConfigs(body) = answer
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        if let ControllerResponse::IncrementalAlterConfigs(body) = response
             && let Some(result) = body.responses.first().filter(|it| it.error_code != 0)
         {
             let code = format!("error code {}", result.error_code);

@@ -58,7 +58,7 @@ impl Mailbox for Tiering {
         match event {
             TieringEvent::Published(changed) => manager.on_published(&changed, now),
             TieringEvent::TopicsDeleted(deleted) => manager.on_topics_deleted(&deleted, now),
-            TieringEvent::Answered(answer) => manager.topic.on_answer(answer, now.mono),
+            TieringEvent::Response(response) => manager.topic.on_response(response, now.mono),
             TieringEvent::Readable => manager.topic.on_readable(),
             TieringEvent::Uploaded { job, result } => manager.on_uploaded(job, result, now),
             TieringEvent::Deleted { job, count, error } => {

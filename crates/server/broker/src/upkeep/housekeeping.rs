@@ -139,7 +139,7 @@ impl Housekeeper {
     }
 
     fn retention(&mut self, now: Now, out: &mut Outbox) {
-        for (id, hosted) in self.broker.partitions.all_answering() {
+        for (id, hosted) in self.broker.partitions.all_responsive() {
             let high_watermark = hosted.partition.high_watermark();
             let _begun = self.broker.partitions.begin_in(&hosted);
             let kept = hosted.partition.with_log(|log| {
@@ -160,14 +160,14 @@ impl Housekeeper {
     }
 
     fn expire_producers(&self, now: Now) {
-        for (_, hosted) in self.broker.partitions.all_answering() {
+        for (_, hosted) in self.broker.partitions.all_responsive() {
             hosted.partition.expire_producers(now.wall);
         }
     }
 
     /// Flushes logs whose `flush.ms` has passed or that have deferred writes, and removes files whose delay has passed.
     fn flush_and_remove(&mut self, now: Now, out: &mut Outbox) {
-        for (id, hosted) in self.broker.partitions.all_answering() {
+        for (id, hosted) in self.broker.partitions.all_responsive() {
             let begun = self.broker.partitions.begin_in(&hosted);
             let is_full = self.broker.partitions.dirs.get(hosted.dir()).is_full();
             let work = hosted

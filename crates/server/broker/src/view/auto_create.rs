@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Now};
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{CreateTopicsRequest, Str};
@@ -61,8 +61,8 @@ impl fmt::Debug for InternalTopic {
 }
 
 impl Then for InternalTopic {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
-        let ControllerAnswer::CreateTopics(body) = answer else {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        let ControllerResponse::CreateTopics(body) = response else {
             return;
         };
         let passes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use milena_base::ErrorCode;
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_protocol::{AllocateProducerIdsRequest, InitProducerIdResponse};
 
 use crate::events::ask::Then;
@@ -86,7 +86,7 @@ impl ProducerIds {
     }
 
     /// Responds with a new id, either now or once the controller grants a block.
-    pub(crate) fn answer_with_fresh(self: &Arc<Self>, to: ReplyTo, out: &mut Outbox) {
+    pub(crate) fn respond_with_new_id(self: &Arc<Self>, to: ReplyTo, out: &mut Outbox) {
         let mut block = self.block();
         if let Some(id) = block.take() {
             return out.reply(to, &granted(id));
@@ -108,8 +108,8 @@ impl milena_txn::ProducerIds for ProducerIds {
 
 impl Then for ProducerIds {
     /// Handles a granted or refused block.
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, out: &mut Outbox) {
-        let ControllerAnswer::AllocateProducerIds(answer) = answer else {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
+        let ControllerResponse::AllocateProducerIds(response) = response else {
             return;
         };
         let mut block = self.block();
@@ -117,15 +117,15 @@ impl Then for ProducerIds {
         if std::mem::take(&mut block.coordinator_waits) {
             out.post(TxnEvent::ProducerIds);
         }
-        if answer.error_code != 0 {
+        if response.error_code != 0 {
             for to in std::mem::take(&mut block.waiting) {
                 // The error is retriable, and the broker may be registered by the time the client retries.
                 out.reply(to, &refused(ErrorCode::CoordinatorLoadInProgress));
             }
             return;
         }
-        block.next = answer.producer_id_start;
-        block.end = answer.producer_id_start + i64::from(answer.producer_id_len);
+        block.next = response.producer_id_start;
+        block.end = response.producer_id_start + i64::from(response.producer_id_len);
         while let Some(&to) = block.waiting.front() {
             let Some(id) = block.take() else {
                 return self.ask(&mut block, out);

@@ -150,10 +150,10 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
             resources: vec![broker],
             ..Default::default()
         };
-        let answer = ask(&mut lone, &request).responses.remove(0);
+        let response = ask(&mut lone, &request).responses.remove(0);
         (
-            answer.error_code,
-            answer.error_message.unwrap_or_default().to_string(),
+            response.error_code,
+            response.error_message.unwrap_or_default().to_string(),
         )
     };
     let refused = ClusterAuthorizationFailed.code();
@@ -184,10 +184,10 @@ fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Re
     };
     be(lone, "root");
     lone.listener = CONTROLLERS;
-    let answer = ask(lone, &envelope);
+    let response = ask(lone, &envelope);
     lone.listener = 0;
-    assert_eq!(answer.error_code, 0);
-    let bytes = answer.response_data.expect("an answer");
+    assert_eq!(response.error_code, 0);
+    let bytes = response.response_data.expect("an answer");
     milena_connection::call::decode::<R>(bytes, version).expect("an answer of this kind")
 }
 

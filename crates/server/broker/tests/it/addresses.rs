@@ -14,8 +14,8 @@ const EVERYWHERE: &str =
 fn told(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
     lone.arrived_at = arrived_at.parse::<IpAddr>().unwrap();
     let on = lone.connect();
-    let answer = lone.ask(on, 12, &MetadataRequest::default());
-    let mine = answer.brokers.iter().find(|broker| broker.node_id == 1);
+    let response = lone.ask(on, 12, &MetadataRequest::default());
+    let mine = response.brokers.iter().find(|broker| broker.node_id == 1);
     let mine = mine.expect("it names itself");
     let cluster = lone.ask(on, 1, &DescribeClusterRequest::default());
     let also = cluster.brokers.iter().find(|broker| broker.broker_id == 1);

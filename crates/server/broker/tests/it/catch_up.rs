@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{Answered, Authorizer, Lane, Operation, PeerCall, Resource, Unanswered};
+use milena_broker::{RawResponse, Authorizer, Lane, Operation, PeerCall, Resource, CallError};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -101,9 +101,9 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
 }
 
 /// Opens a session for a catch-up fetch, and reports an empty log.
-fn has_an_empty_log(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn has_an_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.lane != Lane::CatchUp(0) {
-        return Err(Unanswered::Unknown);
+        return Err(CallError::Unknown);
     }
     let topics = read::<FetchRequest>(call).topics.into_iter();
     let responses = topics.map(|topic| FetchableTopicResponse {

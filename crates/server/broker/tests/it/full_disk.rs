@@ -46,9 +46,9 @@ fn create_wide(
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 7, &request);
+    let response = lone.ask(on, 7, &request);
     lone.pass(100);
-    answer.topics[0].error_code
+    response.topics[0].error_code
 }
 
 /// Writes records of 10,000 bytes, and returns whether all were accepted.
@@ -80,8 +80,8 @@ fn write_to(lone: &mut Lone, topic: &'static str, index: i32, records: usize) ->
             }],
             ..Default::default()
         };
-        let answer = lone.ask(on, 12, &request);
-        answer.responses[0].partition_responses[0].error_code == 0
+        let response = lone.ask(on, 12, &request);
+        response.responses[0].partition_responses[0].error_code == 0
     })
 }
 
@@ -129,10 +129,10 @@ fn set(lone: &mut Lone, topic: &'static str, value: Option<&str>) -> i16 {
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 1, &request);
-    assert_eq!(answer.responses.len(), 1, "{answer:?}");
+    let response = lone.ask(on, 1, &request);
+    assert_eq!(response.responses.len(), 1, "{response:?}");
     lone.pass(100);
-    answer.responses[0].error_code
+    response.responses[0].error_code
 }
 
 /// The topic's `retention.on.full` according to DescribeConfigs.
@@ -146,8 +146,8 @@ fn shown(lone: &mut Lone, topic: &'static str) -> Option<String> {
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 4, &request);
-    let config = answer.results[0].configs.first()?;
+    let response = lone.ask(on, 4, &request);
+    let config = response.results[0].configs.first()?;
     config.value.as_ref().map(Str::to_string)
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_base::{ErrorCode, Uuid};
-use milena_broker::{Answered, ConnectionId, Lane, PeerCall, Unanswered, Workers};
+use milena_broker::{RawResponse, ConnectionId, Lane, PeerCall, CallError, Workers};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::call;
 use milena_disk::{Disk, Op, SimDisk};
@@ -84,8 +84,8 @@ pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas:
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    let response = lone.ask(on, 7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     lone.pass(100);
 }
 
@@ -111,15 +111,15 @@ pub fn set(
         }],
         ..Default::default()
     };
-    let answer = lone.ask(on, 1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = lone.ask(on, 1, &request);
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Sends a request, and returns the response and its latency in milliseconds.
 pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
     let (on, asked) = (lone.connect(), lone.now);
-    let answer = lone.ask(on, version, request);
-    (answer, lone.now.mono.since(asked.mono).as_millis())
+    let response = lone.ask(on, version, request);
+    (response, lone.now.mono.since(asked.mono).as_millis())
 }
 
 /// Decodes a request to another node.
@@ -168,9 +168,9 @@ num.replica.fetchers=3
 }
 
 /// Responds that the leader's log starts after this node's log ends.
-fn names_a_snapshot(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn names_a_snapshot(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
-        return Err(Unanswered::Unknown);
+        return Err(CallError::Unknown);
     }
     let partition = fetch_response::PartitionData {
         current_leader: fetch_response::LeaderIdAndEpoch {
@@ -183,7 +183,7 @@ fn names_a_snapshot(call: &PeerCall) -> Result<Answered, Unanswered> {
         },
         ..Default::default()
     };
-    let answer = FetchResponse {
+    let response = FetchResponse {
         responses: vec![fetch_response::FetchableTopicResponse {
             topic_id: Uuid::METADATA_TOPIC,
             partitions: vec![partition],
@@ -191,17 +191,17 @@ fn names_a_snapshot(call: &PeerCall) -> Result<Answered, Unanswered> {
         }],
         ..Default::default()
     };
-    Ok(fetched(&answer))
+    Ok(fetched(&response))
 }
 
 /// Encodes another node's response to a fetch.
-pub fn fetched(answer: &FetchResponse) -> Answered {
+pub fn fetched(response: &FetchResponse) -> RawResponse {
     let version = ApiKey::Fetch.max_version();
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id: 0 };
     header.encode(&mut writer, 1).unwrap();
-    answer.encode(&mut writer, version).unwrap();
-    Answered::new(version, writer.into_bytes().unwrap())
+    response.encode(&mut writer, version).unwrap();
+    RawResponse::new(version, writer.into_bytes().unwrap())
 }
 
 #[test]
@@ -292,8 +292,8 @@ fn commit(lone: &mut Lone) -> (i16, u128) {
         }],
         ..Default::default()
     };
-    let (answer, took) = timed(lone, 8, &request);
-    (answer.topics[0].partitions[0].error_code, took)
+    let (response, took) = timed(lone, 8, &request);
+    (response.topics[0].partitions[0].error_code, took)
 }
 
 fn committed(lone: &mut Lone) -> i64 {
@@ -305,8 +305,8 @@ fn committed(lone: &mut Lone) -> i64 {
         }]),
         ..Default::default()
     };
-    let answer = timed(lone, 7, &request).0;
-    answer.topics[0].partitions[0].committed_offset
+    let response = timed(lone, 7, &request).0;
+    response.topics[0].partitions[0].committed_offset
 }
 
 #[test]
@@ -344,8 +344,8 @@ request.timeout.ms=2500
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let (answer, took) = timed(&mut lone, 4, &request);
-    assert_eq!((answer.error_code, took), (given_up, 2500));
+    let (response, took) = timed(&mut lone, 4, &request);
+    assert_eq!((response.error_code, took), (given_up, 2500));
 }
 
 /// The previous transaction's markers do not reach the other broker.
@@ -383,8 +383,8 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     let ended = lone.ask(on, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
-    let (answer, took) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
-    assert_ne!(answer.responses[0].partition_responses[0].error_code, 0);
+    let (response, took) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
+    assert_ne!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(took, 900, "the third try is the first one after 700 ms");
 }
 
@@ -422,9 +422,9 @@ fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
             topic_partitions: joins.then(Vec::new),
             ..Default::default()
         };
-        let answer = timed(lone, 1, &request).0;
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        epoch = answer.member_epoch;
+        let response = timed(lone, 1, &request).0;
+        assert_eq!(response.error_code, 0, "{response:?}");
+        epoch = response.member_epoch;
         lone.pass(1000);
         end_of(lone, OFFSETS)
     };
@@ -473,8 +473,8 @@ replication.quota.window.size.seconds=2
             }],
             ..Default::default()
         };
-        let answer = timed(lone, 11, &request).0;
-        match &answer.responses[0].partitions[0].records {
+        let response = timed(lone, 11, &request).0;
+        match &response.responses[0].partitions[0].records {
             Some(Records::Bytes(bytes)) => bytes.len(),
             _ => 0,
         }

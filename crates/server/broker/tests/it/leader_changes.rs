@@ -1,7 +1,7 @@
 //! Tests that no long poll, backoff or throttle keeps a follower from a partition whose high watermark waits for it.
 
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{Answered, PeerCall, Unanswered};
+use milena_broker::{RawResponse, PeerCall, CallError};
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
 use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
@@ -76,14 +76,14 @@ fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
 }
 
 /// Responds to a fetch of partition 0 from offset 0, and to no other request.
-fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<Answered, Unanswered> {
+fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
-        return Err(Unanswered::Unknown);
+        return Err(CallError::Unknown);
     }
     let request: FetchRequest = read(call);
     let (topic_id, first) = (request.topics[0].topic_id, &request.topics[0].partitions[0]);
     if (first.partition, first.fetch_offset) != (0, 0) {
-        return Err(Unanswered::Unknown);
+        return Err(CallError::Unknown);
     }
     Ok(fetched(&FetchResponse {
         responses: vec![FetchableTopicResponse {
@@ -95,7 +95,7 @@ fn first_fetch(call: &PeerCall, data: PartitionData) -> Result<Answered, Unanswe
     }))
 }
 
-fn is_not_elected_yet(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn is_not_elected_yet(call: &PeerCall) -> Result<RawResponse, CallError> {
     let data = PartitionData {
         error_code: ErrorCode::UnknownLeaderEpoch.code(),
         ..Default::default()
@@ -114,7 +114,7 @@ fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
     assert_eq!(gaps, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
 }
 
-fn has_a_large_record(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn has_a_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {
     let mut builder = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: Timestamp(1),

@@ -11,8 +11,8 @@ use milena_auth::{NoKerberos, Principal};
 use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::start::{Bound, Parts, start};
 use milena_broker::{
-    Answered, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Post, Reply,
-    StripedArc, Unanswered, each_mailbox,
+    RawResponse, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Post, Reply,
+    StripedArc, CallError, each_mailbox,
 };
 use milena_config::{NodeConfig, Properties};
 use milena_connection::{Frame, Incoming, Part, call};
@@ -24,7 +24,7 @@ use milena_testkit::temp_dir;
 use crate::replica::{CLUSTER, at};
 
 /// The limits on a response's latency and on the number of posts that one event may cause.
-const ANSWER_MS_MAX: u64 = 10_000;
+const RESPONSE_MS_MAX: u64 = 10_000;
 const POSTS_MAX: usize = 1_000_000;
 
 /// A complete node without an I/O layer.
@@ -32,14 +32,14 @@ pub struct Lone {
     pub parts: Parts,
     pub now: Now,
     posts: VecDeque<Post>,
-    answers: BTreeMap<(ConnectionId, u64), Frame>,
+    responses: BTreeMap<(ConnectionId, u64), Frame>,
     connections: u64,
     requests: u64,
     serves: bool,
     /// The requests sent to other nodes, with their times.
     pub calls: Vec<(Now, PeerCall)>,
     /// Produces the responses of other nodes. By default, they are unreachable.
-    pub peers: fn(&PeerCall) -> Result<Answered, Unanswered>,
+    pub peers: fn(&PeerCall) -> Result<RawResponse, CallError>,
     /// The listener of its clients: the first is the broker's, and the second the controller's.
     pub listener: usize,
     pub client_id: Str,
@@ -64,7 +64,7 @@ impl Lone {
     /// Like `start`, on a disk that may hold data from an earlier run.
     pub fn on(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
         let mut lone = Lone::begin(disk, dir, more);
-        lone.pass(ANSWER_MS_MAX);
+        lone.pass(RESPONSE_MS_MAX);
         assert!(lone.serves, "the broker is not let in");
         lone
     }
@@ -95,12 +95,12 @@ impl Lone {
             parts,
             now: at(0),
             posts: VecDeque::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             connections: 0,
             requests: 0,
             serves: false,
             calls: Vec::new(),
-            peers: |_| Err(Unanswered::Unknown),
+            peers: |_| Err(CallError::Unknown),
             listener: 0,
             client_id: "lone".into(),
             arrived_at: IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -129,7 +129,7 @@ impl Lone {
     fn keep(&mut self, out: Outbox) {
         for (to, reply) in out.replies {
             match reply {
-                Reply::Now(frame) => drop(self.answers.insert((to.connection, to.sequence), frame)),
+                Reply::Now(frame) => drop(self.responses.insert((to.connection, to.sequence), frame)),
                 Reply::Parked | Reply::Held | Reply::Silent(_) => {}
                 Reply::Close(why) => panic!("the connection is closed: {why}"),
             }
@@ -158,7 +158,7 @@ impl Lone {
                 self.calls.push((now, *call));
             }
             Post::Deferred(work) => work.carry_out(now, out),
-            Post::Large(answer) => answer.send(out),
+            Post::Large(reply) => reply.send(out),
             Post::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => self.serves = true,
             Post::WaiterDeadline | Post::Left => {}
@@ -306,12 +306,12 @@ impl Lone {
 
     /// Drops uncollected results.
     pub fn forget(&mut self) {
-        self.answers.clear();
+        self.responses.clear();
         self.calls.clear();
     }
 
     /// The response to a request, if it is ready.
-    pub fn answered<R: Request>(
+    pub fn response<R: Request>(
         &mut self,
         on: ConnectionId,
         sequence: u64,
@@ -323,15 +323,15 @@ impl Lone {
 
     /// The response to a request as the client receives it, if it is ready.
     pub fn response_bytes(&mut self, on: ConnectionId, sequence: u64) -> Option<Bytes> {
-        self.answers.remove(&(on, sequence)).as_ref().map(bytes_of)
+        self.responses.remove(&(on, sequence)).as_ref().map(bytes_of)
     }
 
     /// Sends a request and waits for its response.
     pub fn ask<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> R::Response {
         let sequence = self.send(on, version, request);
-        for _ in 0..ANSWER_MS_MAX {
-            if let Some(answer) = self.answered::<R>(on, sequence, version) {
-                return answer;
+        for _ in 0..RESPONSE_MS_MAX {
+            if let Some(response) = self.response::<R>(on, sequence, version) {
+                return response;
             }
             self.pass(1);
         }

@@ -138,8 +138,8 @@ pub fn create(lone: &mut Lone, on: ConnectionId, name: &str) {
         }],
         ..Default::default()
     };
-    let answer = lone.ask(on, 7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    let response = lone.ask(on, 7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
 fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
@@ -161,8 +161,8 @@ fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
 
 fn fetch_unknown(lone: &mut Lone, on: ConnectionId, number: u64) {
     let first = number as i32 * 10 + 1;
-    let answer = lone.ask(on, 11, &fetch(first..first + 10));
-    assert_eq!(answer.responses[0].partitions[0].error_code, 3);
+    let response = lone.ask(on, 11, &fetch(first..first + 10));
+    assert_eq!(response.responses[0].partitions[0].error_code, 3);
 }
 
 fn fetch_known(lone: &mut Lone, on: ConnectionId, _: u64) {
@@ -233,8 +233,8 @@ fn commit(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let answer = lone.ask(on, 8, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response = lone.ask(on, 8, &request);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// A producer's id and epoch.
@@ -246,14 +246,14 @@ pub fn init(lone: &mut Lone, on: ConnectionId, id: Option<Str>) -> Producer {
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let answer = lone.ask(on, 4, &request);
-    assert_eq!(answer.error_code, 0);
-    (answer.producer_id, answer.producer_epoch)
+    let response = lone.ask(on, 4, &request);
+    assert_eq!(response.error_code, 0);
+    (response.producer_id, response.producer_epoch)
 }
 
 fn produce(lone: &mut Lone, on: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
-    let answer = lone.ask(on, 9, &first_batch(name, producer, b"value"));
-    answer.responses[0].partition_responses[0].error_code
+    let response = lone.ask(on, 9, &first_batch(name, producer, b"value"));
+    response.responses[0].partition_responses[0].error_code
 }
 
 /// A producer's first batch, of one record.
@@ -331,8 +331,8 @@ fn commit_refused(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let answer = lone.ask(on, 3, &request);
-    assert_ne!(answer.topics[0].partitions[0].error_code, 0);
+    let response = lone.ask(on, 3, &request);
+    assert_ne!(response.topics[0].partitions[0].error_code, 0);
 }
 
 pub fn produce_idempotent(lone: &mut Lone, on: ConnectionId, _: u64) {

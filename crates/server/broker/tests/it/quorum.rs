@@ -72,7 +72,7 @@ fn records_are_gathered_for_as_long_as_is_set() {
 
 /// Only later versions include the leader's endpoints, but older releases use the early versions.
 #[test]
-fn a_leader_answers_the_first_versions() {
+fn a_leader_responds_to_the_oldest_request_versions() {
     let mut lone = Lone::start("");
     lone.listener = 1;
     let on = lone.connect();

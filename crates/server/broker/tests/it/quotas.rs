@@ -39,8 +39,8 @@ pub fn set_quota(
         validate_only: false,
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 1, &request);
-    assert_eq!(answer.entries[0].error_code, NONE, "{answer:?}");
+    let response = lone.ask(on, 1, &request);
+    assert_eq!(response.entries[0].error_code, NONE, "{response:?}");
 }
 
 fn create(lone: &mut Lone, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
@@ -55,15 +55,15 @@ fn create(lone: &mut Lone, name: &'static str, partitions: i32, version: i16) ->
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, version, &request);
-    (answer.topics[0].error_code, answer.throttle_time_ms)
+    let response = lone.ask(on, version, &request);
+    (response.topics[0].error_code, response.throttle_time_ms)
 }
 
 fn produce(lone: &mut Lone, on: ConnectionId, bytes: usize) -> i32 {
     let request = first_batch(None, (-1, -1), &vec![0; bytes]);
-    let answer = lone.ask(on, 9, &request);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, NONE);
-    answer.throttle_time_ms
+    let response = lone.ask(on, 9, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
+    response.throttle_time_ms
 }
 
 /// Fetches from the start of the log in this session.
@@ -142,8 +142,8 @@ fn a_consumer_beyond_its_quota_gets_nothing_and_then_all() {
     produce(&mut lone, on, 50_000);
     set_quota(&mut lone, CLIENT, "consumer_byte_rate", Some(10_000.0));
     let first = fetch(&mut lone, on, 0, 0);
-    let bytes = |answer: &FetchResponse| {
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let bytes = |response: &FetchResponse| {
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let records = partitions.map(|partition| partition.records.as_ref().unwrap().len());
         records.sum::<usize>()
     };
@@ -172,11 +172,11 @@ fn a_batch_beyond_all_windows_is_read_and_paid_for() {
     create(&mut lone, TOPIC, 1, 7);
     produce(&mut lone, on, 500_000);
     set_quota(&mut lone, CLIENT, "consumer_byte_rate", Some(10_000.0));
-    let answer = fetch(&mut lone, on, 0, 0);
-    assert_eq!(answer.responses.len(), 1);
+    let response = fetch(&mut lone, on, 0, 0);
+    assert_eq!(response.responses.len(), 1);
     assert!(
-        (39_000..41_000).contains(&answer.throttle_time_ms),
-        "{answer:?}"
+        (39_000..41_000).contains(&response.throttle_time_ms),
+        "{response:?}"
     );
 }
 
@@ -197,8 +197,8 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
         topic_names: vec!["a".into()],
         ..Default::default()
     };
-    let answer = lone.ask(on, 5, &request);
-    assert_eq!(answer.responses[0].error_code, QUOTA_EXCEEDED);
+    let response = lone.ask(on, 5, &request);
+    assert_eq!(response.responses[0].error_code, QUOTA_EXCEEDED);
     let more = CreatePartitionsTopic {
         name: "a".into(),
         count: 31,

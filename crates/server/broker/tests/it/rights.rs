@@ -57,11 +57,11 @@ impl Check {
     ) {
         self.lone.listener = listener;
         let on = self.lone.connect();
-        let answer = self.lone.ask(on, version, &request);
+        let response = self.lone.ask(on, version, &request);
         let mut found = BTreeSet::new();
-        gather(&Json::of(&answer, version).unwrap(), &mut found);
+        gather(&Json::of(&response, version).unwrap(), &mut found);
         let wanted: BTreeSet<i64> = codes.iter().map(|code| code.code().into()).collect();
-        assert_eq!(found, wanted, "{:?} v{version}: {answer:?}", Q::API_KEY);
+        assert_eq!(found, wanted, "{:?} v{version}: {response:?}", Q::API_KEY);
         self.tried.insert(Q::API_KEY);
     }
 }

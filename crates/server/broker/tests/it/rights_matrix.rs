@@ -13,9 +13,9 @@ impl Node for Lone {
         self.principal = Some(Principal::user(user));
         self.listener = on as usize;
         let connection = self.connect();
-        let answer = Lone::ask(self, connection, version, request);
+        let response = Lone::ask(self, connection, version, request);
         self.hang_up(connection);
-        answer
+        response
     }
 
     fn wait(&mut self) {

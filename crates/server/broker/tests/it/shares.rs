@@ -79,18 +79,18 @@ impl Member {
         }
     }
 
-    fn answer(answer: &ShareFetchResponse) -> PartitionData {
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    fn partition_data(response: &ShareFetchResponse) -> PartitionData {
+        assert_eq!(response.error_code, 0, "{response:?}");
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         { partitions }.next().cloned().unwrap_or_default()
     }
 
     /// Acknowledges records and fetches more.
     fn fetch(&mut self, lone: &mut Lone, says: &[(i64, i64, i8)], records_max: i32) -> Got {
         let request = self.request(says, records_max);
-        let answer = Member::answer(&lone.ask(self.on, 1, &request));
-        assert_eq!((answer.error_code, answer.acknowledge_error_code), (0, 0));
-        got(&answer)
+        let response = Member::partition_data(&lone.ask(self.on, 1, &request));
+        assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
+        got(&response)
     }
 
     fn say(&mut self, lone: &mut Lone, first: i64, last: i64, what: i8) -> i16 {
@@ -114,9 +114,9 @@ impl Member {
             ..Default::default()
         };
         self.epoch += 1;
-        let answer = lone.ask(self.on, 1, &request);
-        assert_eq!(answer.error_code, 0);
-        answer.responses[0].partitions[0].error_code
+        let response = lone.ask(self.on, 1, &request);
+        assert_eq!(response.error_code, 0);
+        response.responses[0].partitions[0].error_code
     }
 }
 
@@ -145,9 +145,9 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&'static str, &'stati
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 7, &request);
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
-    answer.topics[0].topic_id
+    let response = lone.ask(on, 7, &request);
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    response.topics[0].topic_id
 }
 
 /// The timestamp of all records.
@@ -194,8 +194,8 @@ fn send(
         }],
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 9, &request);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = lone.ask(on, 9, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
 /// Sets configs of the group, and returns the error code.
@@ -239,8 +239,8 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
     assert_eq!(configure(lone, configs), 0);
     let (on, request) = (lone.connect(), initialization(topic));
     for _ in 0..100 {
-        let answer = lone.ask(on, 0, &request);
-        if answer.results[0].partitions[0].error_code == 0 {
+        let response = lone.ask(on, 0, &request);
+        if response.results[0].partitions[0].error_code == 0 {
             return;
         }
         // The state topic is created on first lookup.
@@ -277,9 +277,9 @@ fn fetch_of(lone: &Lone, topic: &str) -> FetchRequest {
 /// The bytes that such a fetch gets.
 fn fetched(lone: &mut Lone, topic: &str) -> Bytes {
     let (on, request) = (lone.connect(), fetch_of(lone, topic));
-    let answer = lone.ask(on, 13, &request);
-    let Some(Records::Bytes(bytes)) = &answer.responses[0].partitions[0].records else {
-        panic!("{answer:?}");
+    let response = lone.ask(on, 13, &request);
+    let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
+        panic!("{response:?}");
     };
     bytes.clone()
 }
@@ -317,10 +317,10 @@ fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
     let request = b.request(&[], 5);
     let waits = lone.send(b.on, 1, &request);
     lone.pass(4900);
-    assert!(lone.answered::<ShareFetchRequest>(b.on, waits, 1).is_none());
+    assert!(lone.response::<ShareFetchRequest>(b.on, waits, 1).is_none());
     lone.pass(200);
-    let answer = lone.answered::<ShareFetchRequest>(b.on, waits, 1).unwrap();
-    assert_eq!(answer.error_code, SESSION_LIMIT_REACHED);
+    let response = lone.response::<ShareFetchRequest>(b.on, waits, 1).unwrap();
+    assert_eq!(response.error_code, SESSION_LIMIT_REACHED);
 }
 
 #[test]
@@ -358,16 +358,16 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     a.wait_ms = 5000;
     let request = a.request(&[], 5);
     let waits = lone.send(a.on, 1, &request);
-    assert!(lone.answered::<ShareFetchRequest>(a.on, waits, 1).is_none());
+    assert!(lone.response::<ShareFetchRequest>(a.on, waits, 1).is_none());
     produce(&mut lone, "t", 1);
-    let answer = lone.answered::<ShareFetchRequest>(a.on, waits, 1);
-    assert_eq!(got(&Member::answer(&answer.unwrap())), [(10, 10, 1)]);
+    let response = lone.response::<ShareFetchRequest>(a.on, waits, 1);
+    assert_eq!(got(&Member::partition_data(&response.unwrap())), [(10, 10, 1)]);
     let request = a.request(&[(10, 10, ACCEPT)], 5);
     let waits = lone.send(a.on, 1, &request);
     lone.hang_up(b.on);
-    let answer = lone.answered::<ShareFetchRequest>(a.on, waits, 1);
+    let response = lone.response::<ShareFetchRequest>(a.on, waits, 1);
     assert_eq!(
-        got(&Member::answer(&answer.unwrap())),
+        got(&Member::partition_data(&response.unwrap())),
         [(4, 5, 4), (6, 9, 3)]
     );
 
@@ -395,14 +395,14 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     let request = b.request(&[], 5);
     let sequence = lone.send(b.on, 1, &request);
     lone.pass(1000);
-    let early = lone.answered::<ShareFetchRequest>(b.on, sequence, 1);
+    let early = lone.response::<ShareFetchRequest>(b.on, sequence, 1);
     assert!(early.is_none(), "{early:?}");
     for post in delayed.posts {
         lone.post(post);
     }
     lone.pass(1000);
-    let response = lone.answered::<ShareFetchRequest>(b.on, sequence, 1);
-    assert_eq!(got(&Member::answer(&response.unwrap())), [(0, 0, 2)]);
+    let response = lone.response::<ShareFetchRequest>(b.on, sequence, 1);
+    assert_eq!(got(&Member::partition_data(&response.unwrap())), [(0, 0, 2)]);
     assert_eq!(b.say(&mut lone, 0, 0, ACCEPT), 0);
 }
 
@@ -435,8 +435,8 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
         share_group: Some(GROUP.into()),
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 0, &request);
-    let told = &answer.topics[0].partitions[0];
+    let response = lone.ask(on, 0, &request);
+    let told = &response.topics[0].partitions[0];
     assert_eq!(told.error_code, 0);
     for pile in &told.share_backlog {
         let made = if pile.records > 0 { MADE.0 } else { -1 };

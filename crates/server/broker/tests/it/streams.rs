@@ -148,9 +148,9 @@ fn configure(lone: &mut Lone, key: &'static str, value: &'static str) -> i16 {
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 1, &request);
+    let response = lone.ask(on, 1, &request);
     lone.pass(100);
-    answer.responses[0].error_code
+    response.responses[0].error_code
 }
 
 fn statuses(told: &StreamsGroupHeartbeatResponse) -> Vec<i8> {

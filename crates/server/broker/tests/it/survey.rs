@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
 use milena_broker::survey::Survey;
-use milena_broker::{Answered, Lane, PeerCall, SurveyEvent, Unanswered};
+use milena_broker::{RawResponse, Lane, PeerCall, SurveyEvent, CallError};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -57,8 +57,8 @@ fn produce(lone: &mut Lone, count: usize, timestamp: i64) {
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 9, &request);
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = lone.ask(on, 9, &request);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
 fn commit(lone: &mut Lone, topic: &'static str, committed_offset: i64) {
@@ -77,8 +77,8 @@ fn commit(lone: &mut Lone, topic: &'static str, committed_offset: i64) {
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 8, &request);
-    assert_eq!(answer.topics[0].partitions[0].error_code, 0);
+    let response = lone.ask(on, 8, &request);
+    assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// Reads the metrics once a minute for so long.
@@ -186,8 +186,8 @@ fn history(lone: &mut Lone) -> Vec<(i16, i64)> {
         ..Default::default()
     };
     let on = lone.connect();
-    let answer = lone.ask(on, 10, &request);
-    let samples = answer.groups[0].topics[0].lag_history.iter();
+    let response = lone.ask(on, 10, &request);
+    let samples = response.groups[0].topics[0].lag_history.iter();
     samples.map(|s| (s.minutes_ago, s.records)).collect()
 }
 
@@ -226,7 +226,7 @@ fn a_node_without_a_console_keeps_the_lag_once_it_was_asked() {
 }
 
 /// The other broker's responses about its partition.
-fn far_leader(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn far_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
         ApiKey::ListOffsets => {
             let partition = list_offsets_response::ListOffsetsPartitionResponse {
@@ -238,17 +238,17 @@ fn far_leader(call: &PeerCall) -> Result<Answered, Unanswered> {
                 partitions: vec![partition],
             };
             let topics = vec![topic];
-            answer::<ListOffsetsRequest>(&ListOffsetsResponse {
+            encode_response::<ListOffsetsRequest>(&ListOffsetsResponse {
                 topics,
                 ..Default::default()
             })
         }
         ApiKey::Fetch => far_records(batch(1, FAR_TIME), 0),
-        _ => Err(Unanswered::Unknown),
+        _ => Err(CallError::Unknown),
     }
 }
 
-fn far_records(records: Records, error_code: i16) -> Result<Answered, Unanswered> {
+fn far_records(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
     let partition = fetch_response::PartitionData {
         error_code,
         high_watermark: FAR_END,
@@ -261,14 +261,14 @@ fn far_records(records: Records, error_code: i16) -> Result<Answered, Unanswered
         partitions: vec![partition],
         ..Default::default()
     };
-    answer::<FetchRequest>(&FetchResponse {
+    encode_response::<FetchRequest>(&FetchResponse {
         responses: vec![topic],
         ..Default::default()
     })
 }
 
 /// The last offset of the partition is a marker.
-fn far_marker(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn far_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
         return far_leader(call);
     }
@@ -279,7 +279,7 @@ fn far_marker(call: &PeerCall) -> Result<Answered, Unanswered> {
 }
 
 /// Retention has deleted everything, so the log starts at its end.
-fn far_deleted(call: &PeerCall) -> Result<Answered, Unanswered> {
+fn far_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
         ApiKey::Fetch => far_records(batch(1, FAR_TIME), ErrorCode::OffsetOutOfRange.code()),
         _ => far_leader(call),
@@ -301,14 +301,14 @@ fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
     }
 }
 
-fn answer<R: Request>(body: &R::Response) -> Result<Answered, Unanswered> {
+fn encode_response<R: Request>(body: &R::Response) -> Result<RawResponse, CallError> {
     // The last one in which a fetch names topics.
     let version = R::API_KEY.max_version().min(12);
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id: 0 };
     header.encode(&mut writer, 1).unwrap();
     body.encode(&mut writer, version).unwrap();
-    Ok(Answered::new(version, writer.into_bytes().unwrap()))
+    Ok(RawResponse::new(version, writer.into_bytes().unwrap()))
 }
 
 #[test]

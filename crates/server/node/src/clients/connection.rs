@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 use crate::clients::request_times::RequestTimes;
 use crate::clients::transmit::{Sent, Transmit};
 use crate::connections::memory::{Claim, RequestMemory};
-use crate::connections::{Answer, Traffic};
+use crate::connections::{SequencedReply, Traffic};
 use crate::edge::Edge;
 use crate::edge::aside::Work;
 use crate::os::socket::close_gracefully;
@@ -55,7 +55,7 @@ pub async fn serve(
     tls: Option<Box<Tls>>,
     peer: Peer,
     edge: Arc<Edge>,
-    mut answers: UnboundedReceiver<Answer>,
+    mut replies: UnboundedReceiver<SequencedReply>,
 ) {
     let memory = match edge.broker.view.listener_kind(peer.end.listener) {
         // Requests of the quorum never wait for memory that clients use.
@@ -74,7 +74,7 @@ pub async fn serve(
         peer,
         edge,
     };
-    let ended = task.run(&mut stream, &mut answers).await;
+    let ended = task.run(&mut stream, &mut replies).await;
     if let Some(tls) = &mut task.tls {
         tls.close(&stream);
     }
@@ -140,7 +140,7 @@ impl Task {
     async fn run(
         &mut self,
         stream: &mut TcpStream,
-        answers: &mut UnboundedReceiver<Answer>,
+        replies: &mut UnboundedReceiver<SequencedReply>,
     ) -> io::Result<()> {
         let (mut reading, writing) = stream.split();
         let mut wait = Wait::Nothing;
@@ -164,9 +164,9 @@ impl Task {
             let muted = self.muted_for();
             tokio::select! {
                 biased;
-                answer = answers.recv() => {
-                    let Some(answer) = answer else { return Ok(()) };
-                    self.take_answers(*answer, answers);
+                reply = replies.recv() => {
+                    let Some(reply) = reply else { return Ok(()) };
+                    self.receive_replies(*reply, replies);
                 }
                 ready = wait.over(&writing) => {
                     ready?;
@@ -290,16 +290,16 @@ impl Task {
         is_muted.then(|| self.connection.muted_for(now()))
     }
 
-    fn take_answers(&mut self, first: (u64, Reply), answers: &mut UnboundedReceiver<Answer>) {
+    fn receive_replies(&mut self, first: (u64, Reply), replies: &mut UnboundedReceiver<SequencedReply>) {
         self.was_used = true;
         self.settle(first);
-        while let Ok(answer) = answers.try_recv() {
-            self.settle(*answer);
+        while let Ok(reply) = replies.try_recv() {
+            self.settle(*reply);
         }
     }
 
     fn settle(&mut self, (sequence, reply): (u64, Reply)) {
-        self.times.answered(sequence, &self.edge.clock);
+        self.times.on_response(sequence, &self.edge.clock);
         self.connection.settle(sequence, reply);
         self.count_login();
     }
@@ -368,22 +368,22 @@ impl Task {
             .deliver_here(&mut self.outbox, self.peer.end.connection, own);
         if times {
             let kind = RequestKind::of(caller.to.api, self.outbox.is_follower_fetch);
-            let is_answered = own.has_answered(sequence);
+            let has_response = own.has_response(sequence);
             let now = self.edge.clock.now().mono;
-            self.times.decided(sequence, kind, is_answered, now);
+            self.times.decided(sequence, kind, has_response, now);
         }
         self.count_login();
     }
 
     /// Takes and counts the next response to send.
-    fn next_answer(&mut self) -> Option<Frame> {
+    fn next_response(&mut self) -> Option<Frame> {
         let frame = self.connection.poll_transmit()?;
         let (traffic, counts) = (&self.peer.traffic, &self.edge.broker.view.counts);
-        traffic.answers.add(1);
+        traffic.responses.add(1);
         traffic.bytes_out.add(frame.wire_length() as u64);
-        if let Some((api, told)) = &frame.answers {
+        if let Some((api, told)) = &frame.response_errors {
             let id = self.peer.end.connection.0;
-            counts.requests.answered(*api, told, id);
+            counts.requests.record_response(*api, told, id);
         }
         let before = self.connection.first_unsent();
         self.times.taken(before, frame.mutes, &self.edge.clock);
@@ -408,7 +408,7 @@ impl Task {
         loop {
             if self.transmit.is_empty() {
                 self.end_times();
-                let Some(frame) = self.next_answer() else {
+                let Some(frame) = self.next_response() else {
                     // TLS may still have buffered the end of the last response, or its own messages.
                     let tls = self.tls.as_mut();
                     let is_out = tls.map_or(Ok(true), |tls| tls.flush(writing.as_ref()))?;
@@ -416,7 +416,7 @@ impl Task {
                 };
                 self.transmit.load(frame);
                 while self.transmit.may_take_more() {
-                    let Some(frame) = self.next_answer() else {
+                    let Some(frame) = self.next_response() else {
                         break;
                     };
                     self.transmit.load(frame);

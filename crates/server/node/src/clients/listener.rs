@@ -138,7 +138,7 @@ async fn serve_accepted(
 ) {
     let Opened {
         id,
-        answers,
+        replies,
         traffic,
     } = edge.connections.open(listener);
     traffic.last_request.set(edge.clock.now().mono);
@@ -164,7 +164,7 @@ async fn serve_accepted(
         login_ends,
         traffic,
     };
-    serve(accepted.stream, accepted.tls, peer, edge, answers).await;
+    serve(accepted.stream, accepted.tls, peer, edge, replies).await;
 }
 
 /// Rejects a connection whose address exceeds its rate. It is closed after a delay, so that the client does not
@@ -301,7 +301,7 @@ mod tests {
         }
         let task = future_bytes(serve_accepted);
         assert!(task <= 2560, "{task}");
-        assert_eq!(size_of::<crate::connections::Answer>(), size_of::<usize>());
+        assert_eq!(size_of::<crate::connections::SequencedReply>(), size_of::<usize>());
     }
 
     #[test]

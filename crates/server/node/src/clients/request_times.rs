@@ -44,7 +44,7 @@ impl RequestTimes {
             arrived,
             begun: now,
             decided: None,
-            answered: None,
+            responded_at: None,
             throttled: Duration::ZERO,
             taken: None,
         };
@@ -60,18 +60,18 @@ impl RequestTimes {
     }
 
     /// Records that a request was executed. If it has no response yet, it is parked.
-    pub fn decided(&mut self, sequence: u64, kind: RequestKind, is_answered: bool, now: Instant) {
+    pub fn decided(&mut self, sequence: u64, kind: RequestKind, has_response: bool, now: Instant) {
         if let Some(timing) = self.find(sequence) {
             timing.kind = kind;
             timing.decided = Some(now);
-            timing.answered = is_answered.then_some(now);
+            timing.responded_at = has_response.then_some(now);
         }
     }
 
     /// Records that a response arrived from another thread.
-    pub fn answered(&mut self, sequence: u64, clock: &Clock) {
+    pub fn on_response(&mut self, sequence: u64, clock: &Clock) {
         if let Some(timing) = self.find(sequence) {
-            timing.answered = Some(clock.now().mono);
+            timing.responded_at = Some(clock.now().mono);
         }
     }
 

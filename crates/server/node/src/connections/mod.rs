@@ -16,7 +16,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// A reply and the sequence number of its request, sent to the connection's task. It is boxed because every
 /// connection's channel allocates 32 slots in advance.
-pub type Answer = Box<(u64, Reply)>;
+pub type SequencedReply = Box<(u64, Reply)>;
 
 /// One connection's traffic counters. Only its own task updates them.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct Traffic {
     pub bytes_in: Tally,
     pub bytes_out: Tally,
     pub requests: Tally,
-    pub answers: Tally,
+    pub responses: Tally,
     pub logins: Tally,
     pub refused_logins: Tally,
     pub last_request: LastRequest,
@@ -45,7 +45,7 @@ impl LastRequest {
 }
 
 struct Open {
-    answers: UnboundedSender<Answer>,
+    replies: UnboundedSender<SequencedReply>,
     listener: usize,
     traffic: Arc<Traffic>,
 }
@@ -79,24 +79,24 @@ pub struct Connections {
 pub struct Opened {
     pub id: ConnectionId,
     /// Responses from other threads arrive here.
-    pub answers: UnboundedReceiver<Answer>,
+    pub replies: UnboundedReceiver<SequencedReply>,
     pub traffic: Arc<Traffic>,
 }
 
 impl Connections {
     pub fn open(&self, listener: usize) -> Opened {
         let id = ConnectionId(1 + self.last.fetch_add(1, Ordering::Relaxed));
-        let (sender, answers) = unbounded_channel();
+        let (sender, replies) = unbounded_channel();
         let traffic = Arc::new(Traffic::default());
         let open = Open {
-            answers: sender,
+            replies: sender,
             listener,
             traffic: traffic.clone(),
         };
         write(self.tables.of(id.0)).open.insert(id, open);
         Opened {
             id,
-            answers,
+            replies,
             traffic,
         }
     }
@@ -141,12 +141,12 @@ impl Connections {
         }
     }
 
-    pub fn answer(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
+    pub fn send_replies(&self, replies: impl Iterator<Item = (ReplyTo, Reply)>) {
         for (to, reply) in replies {
             let table = read(self.tables.of(to.connection.0));
             if let Some(open) = table.open.get(&to.connection) {
                 // The receiver is gone if the connection has closed meanwhile.
-                let _ = open.answers.send(Box::new((to.sequence, reply)));
+                let _ = open.replies.send(Box::new((to.sequence, reply)));
             }
         }
     }
@@ -181,7 +181,7 @@ fn add_ended(to: &mut ListenerTraffic, ended: &ListenerTraffic) {
     to.bytes_in += ended.bytes_in;
     to.bytes_out += ended.bytes_out;
     to.requests += ended.requests;
-    to.answers += ended.answers;
+    to.responses += ended.responses;
     to.logins += ended.logins;
     to.refused_logins += ended.refused_logins;
 }
@@ -191,7 +191,7 @@ fn add(to: &mut ListenerTraffic, traffic: &Traffic) {
     to.bytes_in += traffic.bytes_in.get();
     to.bytes_out += traffic.bytes_out.get();
     to.requests += traffic.requests.get();
-    to.answers += traffic.answers.get();
+    to.responses += traffic.responses.get();
     to.logins += traffic.logins.get();
     to.refused_logins += traffic.refused_logins.get();
 }

@@ -71,9 +71,9 @@ impl<M: Mailbox> Inbox<M::Event> for SharedMailbox<M> {
         event: M::Event,
         clock: &Clock,
         out: &mut Outbox,
-        answer: impl FnMut(&mut Outbox),
+        respond: impl FnMut(&mut Outbox),
     ) {
-        self.step_or_send(event, clock, out, answer);
+        self.step_or_send(event, clock, out, respond);
     }
 }
 
@@ -88,10 +88,10 @@ impl<M: Mailbox, I: Inbox<M::Event>> Inbox<M::Event> for Shards<M, I> {
         event: M::Event,
         clock: &Clock,
         out: &mut Outbox,
-        mut answer: impl FnMut(&mut Outbox),
+        mut respond: impl FnMut(&mut Outbox),
     ) {
         self.router.route(event, |shard, event| {
-            self.inboxes[shard].step_or_put(event, clock, out, &mut answer);
+            self.inboxes[shard].step_or_put(event, clock, out, &mut respond);
         });
     }
 }
@@ -114,9 +114,9 @@ macro_rules! inboxes {
             }
 
             /// Like `send`, but see [`SharedMailbox::step_or_send`].
-            pub fn step_or_send(&self, post: Post, clock: &Clock, out: &mut Outbox, answer: impl FnMut(&mut Outbox)) {
+            pub fn step_or_send(&self, post: Post, clock: &Clock, out: &mut Outbox, respond: impl FnMut(&mut Outbox)) {
                 match post {
-                    $(Post::$post(event) => self.$field.step_or_put(event, clock, out, answer),)*
+                    $(Post::$post(event) => self.$field.step_or_put(event, clock, out, respond),)*
                     _ => unreachable!("the post is not for a mailbox"),
                 }
             }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 use milena_base::{LogLimit, NoRoom};
 use milena_broker::{
     Aside, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
-    PeerAnswer, Post, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
+    PeerResponse, Post, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
 use milena_tls::ClientTls;
@@ -192,7 +192,7 @@ impl Edge {
 
     /// Drains an outbox.
     pub fn deliver(&self, out: &mut Outbox) {
-        self.answer_all(out);
+        self.send_replies(out);
         for post in out.posts.drain(..) {
             self.post(post);
         }
@@ -203,16 +203,16 @@ impl Edge {
     /// because a channel would wake another thread.
     pub fn deliver_here(&self, out: &mut Outbox, caller: ConnectionId, own: &mut Connection) {
         let mailboxes = &self.senders.mailboxes;
-        let mut answer = |out: &mut Outbox| {
+        let mut respond = |out: &mut Outbox| {
             let is_own = |(to, _): &mut (ReplyTo, Reply)| to.connection == caller;
             for (to, reply) in out.replies.extract_if(.., is_own) {
                 own.settle(to.sequence, reply);
             }
-            self.answer_all(out);
+            self.send_replies(out);
         };
         let mut appends = 0;
         while !out.is_empty() {
-            answer(out);
+            respond(out);
             for post in std::mem::take(&mut out.posts) {
                 match post {
                     Post::Deferred(work)
@@ -223,7 +223,7 @@ impl Edge {
                         work.carry_out(self.clock.now(), out);
                     }
                     post @ milena_broker::each_mailbox!(any_mailbox) => {
-                        mailboxes.step_or_send(post, &self.clock, out, &mut answer);
+                        mailboxes.step_or_send(post, &self.clock, out, &mut respond);
                     }
                     post => self.post(post),
                 }
@@ -256,11 +256,11 @@ impl Edge {
         reply
     }
 
-    fn answer_all(&self, out: &mut Outbox) {
+    fn send_replies(&self, out: &mut Outbox) {
         if out.replies.is_empty() {
             return;
         }
-        self.connections.answer(out.replies.drain(..));
+        self.connections.send_replies(out.replies.drain(..));
     }
 
     /// If a rejected client should be logged now, returns the number of rejections since the last line about its
@@ -270,8 +270,8 @@ impl Edge {
     }
 
     /// Delivers a reply to its connection.
-    pub fn answer(&self, to: ReplyTo, reply: Reply) {
-        self.connections.answer([(to, reply)].into_iter());
+    pub fn send_reply(&self, to: ReplyTo, reply: Reply) {
+        self.connections.send_replies([(to, reply)].into_iter());
     }
 
     /// Sends an event to a mailbox. It is dropped if the mailbox has exited during shutdown.
@@ -284,7 +284,7 @@ impl Edge {
                 let aside = Aside::Directory(work.dir().unwrap_or_default());
                 self.run_aside(aside, Work::Deferred(work));
             }
-            Post::Large(answer) => self.run_aside(Aside::Large, Work::Large(answer)),
+            Post::Large(response) => self.run_aside(Aside::Large, Work::Large(response)),
             Post::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
             Post::Remote(task) => self.run_remote(task),
             Post::WaiterDeadline => send(senders.waiters.send(true)),
@@ -365,22 +365,22 @@ impl Edge {
             Work::Request(request) => {
                 let (caller, incoming) = *request;
                 let reply = self.handle(&caller, incoming, out);
-                self.answer(caller.to, reply);
+                self.send_reply(caller.to, reply);
                 if !self.connections.has(caller.to.connection) {
                     // The connection closed before the request was parked.
                     self.broker.hung_up(caller.to.connection);
                 }
             }
             Work::Deferred(work) => work.carry_out(self.clock.now(), out),
-            Work::Large(answer) => answer.send(out),
+            Work::Large(response) => response.send(out),
         }
         self.deliver(out);
     }
 }
 
 impl Home for Edge {
-    fn answer(&self, answer: PeerAnswer) {
-        self.post(answer.into_post());
+    fn on_response(&self, response: PeerResponse) {
+        self.post(response.into_post());
     }
 
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
@@ -422,7 +422,7 @@ impl Home for Edge {
                 counts.connections.add(-1);
             }
             LinkEvent::Asked => counts.requests.one(),
-            LinkEvent::Answered => counts.responses.one(),
+            LinkEvent::Response => counts.responses.one(),
             LinkEvent::Received(bytes) => counts.bytes_in.add(bytes as u64),
             LinkEvent::Sent(bytes) => counts.bytes_out.add(bytes as u64),
         }

@@ -51,13 +51,13 @@ impl<M: Mailbox> SharedMailbox<M> {
     }
 
     /// Steps the mailbox on this thread if the event is quick and the mailbox is free. Otherwise it queues the event.
-    /// Events that other threads add meanwhile are also stepped. `answer` is called after each step.
+    /// Events that other threads add meanwhile are also stepped. `respond` is called after each step.
     pub fn step_or_send(
         &self,
         event: M::Event,
         clock: &Clock,
         out: &mut Outbox,
-        mut answer: impl FnMut(&mut Outbox),
+        mut respond: impl FnMut(&mut Outbox),
     ) {
         self.events().push_back(event);
         for _ in 0..STEPS_MAX {
@@ -69,7 +69,7 @@ impl<M: Mailbox> SharedMailbox<M> {
             };
             self.step_here(&mut owned, event, clock, out);
             drop(owned);
-            answer(out);
+            respond(out);
             if self.is_idle() {
                 return;
             }

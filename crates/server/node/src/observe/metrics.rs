@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_broker::{Machine, SurveyEvent, metrics};
 use milena_config::{NodeConfig, Value};
 use milena_metrics::{BeanQuery, Beans, Choice, Chosen, Sink, Text, Unnamed};
-use milena_web::{Address, Answer, Body, Login, Options, Request, Response, Server};
+use milena_web::{Address, ResponseFuture, Body, Login, Options, Request, Response, Server};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -84,8 +84,8 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
         login: password.map(|password| Login::new(None, password)),
         render_permit: Arc::new(Semaphore::new(1)),
     });
-    let answer = move |request| -> Answer { Box::pin(site.clone().answer(request)) };
-    Server::start(socket, options, Arc::new(answer)).map_err(|error| error.to_string())
+    let handle = move |request| -> ResponseFuture { Box::pin(site.clone().handle(request)) };
+    Server::start(socket, options, Arc::new(handle)).map_err(|error| error.to_string())
 }
 
 /// This machine's host names, in addition to its addresses.
@@ -107,7 +107,7 @@ struct Site {
 }
 
 impl Site {
-    async fn answer(self: Arc<Self>, request: Request) -> Response {
+    async fn handle(self: Arc<Self>, request: Request) -> Response {
         if !matches!(request.method(), "GET" | "HEAD") {
             return Response::text(405, "These pages are read-only.").with("allow", "GET, HEAD");
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_broker::{Lane, PeerAddress, PeerAnswer, PeerCall};
+use milena_broker::{Lane, PeerAddress, PeerResponse, PeerCall};
 use milena_connection::Login;
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
@@ -12,7 +12,7 @@ use crate::os::socket::SocketOptions;
 
 /// The interface of this node for its outgoing connections.
 pub trait Home: Send + Sync + 'static {
-    fn answer(&self, answer: PeerAnswer);
+    fn on_response(&self, response: PeerResponse);
 
     /// Host and port of a peer.
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)>;
@@ -39,7 +39,7 @@ pub enum LinkEvent {
     Opened,
     Closed,
     Asked,
-    Answered,
+    Response,
     Received(usize),
     Sent(usize),
 }

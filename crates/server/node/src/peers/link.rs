@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use milena_broker::{AskedBy, PeerCall, Unanswered};
+use milena_broker::{AskedBy, PeerCall, CallError};
 use milena_connection::{Action, Closed, Link, LoginStep, LoginWork};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
@@ -104,11 +104,11 @@ impl Task {
                     self.home.count(self.target.2, LinkEvent::Opened);
                 }
                 Action::LogIn(work) => self.log_in(work),
-                Action::Answer(by, result) => {
+                Action::Response(by, result) => {
                     if result.is_ok() {
-                        self.home.count(self.target.2, LinkEvent::Answered);
+                        self.home.count(self.target.2, LinkEvent::Response);
                     }
-                    self.home.answer(by.told(result));
+                    self.home.on_response(by.told(result));
                 }
                 Action::Close(Closed::Unused) => return false,
                 Action::Close(why) => {
@@ -167,8 +167,8 @@ impl Task {
         self.disconnect();
         self.log_end(error);
         let why = match error.kind() {
-            io::ErrorKind::ConnectionRefused => Unanswered::Refused,
-            _ => Unanswered::Unreachable,
+            io::ErrorKind::ConnectionRefused => CallError::Refused,
+            _ => CallError::Unreachable,
         };
         self.link.ended(why, self.clock.now().mono);
     }

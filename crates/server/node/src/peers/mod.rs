@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use milena_broker::{PeerCall, Unanswered};
+use milena_broker::{PeerCall, CallError};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use home::Target;
@@ -24,7 +24,7 @@ pub async fn dispatch(
     let mut links: HashMap<Target, UnboundedSender<PeerCall>> = HashMap::new();
     while let Some(Some(call)) = calls.recv().await {
         let Some((host, port)) = home.resolve(&call.to) else {
-            home.answer(call.end(Err(Unanswered::Unknown)));
+            home.on_response(call.end(Err(CallError::Unknown)));
             continue;
         };
         let target = (host, port, call.lane);
@@ -71,7 +71,7 @@ mod tests {
     use std::thread::JoinHandle;
     use std::time::Duration;
 
-    use milena_broker::{Asker, Lane, PeerAddress, PeerAnswer};
+    use milena_broker::{Asker, Lane, PeerAddress, PeerResponse};
     use milena_connection::{Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
@@ -87,12 +87,12 @@ mod tests {
 
     struct TestHome {
         clock: Clock,
-        answers: Sender<PeerAnswer>,
+        responses: Sender<PeerResponse>,
     }
 
     impl Home for TestHome {
-        fn answer(&self, answer: PeerAnswer) {
-            self.answers.send(answer).ok();
+        fn on_response(&self, response: PeerResponse) {
+            self.responses.send(response).ok();
         }
 
         fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
@@ -126,18 +126,18 @@ mod tests {
     struct Channel {
         clock: Clock,
         calls: Calls,
-        answers: Receiver<PeerAnswer>,
+        responses: Receiver<PeerResponse>,
         thread: Option<JoinHandle<()>>,
     }
 
     impl Channel {
         fn start() -> Channel {
             let clock = Clock::start();
-            let (sender, answers) = channel();
+            let (sender, responses) = channel();
             let (calls, made) = unbounded_channel();
             let home = Arc::new(TestHome {
                 clock,
-                answers: sender,
+                responses: sender,
             });
             let none: Vec<std::future::Ready<()>> = Vec::new();
             let thread =
@@ -145,7 +145,7 @@ mod tests {
             Channel {
                 clock,
                 calls,
-                answers,
+                responses,
                 thread: Some(thread.unwrap()),
             }
         }
@@ -157,9 +157,9 @@ mod tests {
             self.calls.send(Some(call)).unwrap();
         }
 
-        fn answer(&self) -> (u64, Result<VoteResponse, Unanswered>) {
-            let answer = self.answers.recv_timeout(BOUND).unwrap();
-            (answer.tag, answer.decode::<VoteRequest>())
+        fn next_response(&self) -> (u64, Result<VoteResponse, CallError>) {
+            let response = self.responses.recv_timeout(BOUND).unwrap();
+            (response.tag, response.decode::<VoteRequest>())
         }
     }
 
@@ -235,8 +235,8 @@ mod tests {
             send(&mut stream, asked, &body);
         }
         for (tag, code) in [(11, 0), (12, 1)] {
-            let (got, answer) = channel.answer();
-            assert_eq!((got, answer.unwrap().error_code), (tag, code));
+            let (got, response) = channel.next_response();
+            assert_eq!((got, response.unwrap().error_code), (tag, code));
         }
     }
 
@@ -244,16 +244,16 @@ mod tests {
     fn a_call_that_cannot_be_sent_returns_the_reason() {
         let channel = Channel::start();
         channel.vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, BOUND);
-        assert_eq!(channel.answer(), (1, Err(Unanswered::Unknown)));
+        assert_eq!(channel.next_response(), (1, Err(CallError::Unknown)));
         let (listener, to) = listen();
         let deadline = channel.clock.now().mono + BOUND;
         let request = DescribeQuorumRequest::default();
         let call = PeerCall::new(to, Lane::Quorum, request, deadline, Asker::QUORUM, 2);
         channel.calls.send(Some(call)).unwrap();
         drop(shake_hands(&listener));
-        let answer = channel.answers.recv_timeout(BOUND).unwrap();
-        let answer: Result<DescribeQuorumResponse, _> = answer.decode::<DescribeQuorumRequest>();
-        assert_eq!(answer, Err(Unanswered::UnsupportedVersion));
+        let response = channel.responses.recv_timeout(BOUND).unwrap();
+        let response: Result<DescribeQuorumResponse, _> = response.decode::<DescribeQuorumRequest>();
+        assert_eq!(response, Err(CallError::UnsupportedVersion));
     }
 
     #[test]
@@ -265,18 +265,18 @@ mod tests {
         };
         drop(listener);
         channel.vote(to.clone(), 1, BOUND);
-        assert_eq!(channel.answer(), (1, Err(Unanswered::Refused)));
+        assert_eq!(channel.next_response(), (1, Err(CallError::Refused)));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
         channel.vote(to.clone(), 2, BOUND);
         let mut stream = shake_hands(&listener);
         let asked = self::request(&mut stream).unwrap();
         send(&mut stream, asked, &VoteResponse::default());
-        assert!(channel.answer().1.is_ok());
+        assert!(channel.next_response().1.is_ok());
         // When the peer closes the connection, the in-flight call fails and the next one reconnects.
         channel.vote(to.clone(), 3, BOUND);
         assert!(self::request(&mut stream).is_some());
         drop(stream);
-        assert_eq!(channel.answer(), (3, Err(Unanswered::Unreachable)));
+        assert_eq!(channel.next_response(), (3, Err(CallError::Unreachable)));
         channel.vote(to, 4, BOUND);
         let mut stream = shake_hands(&listener);
         assert!(self::request(&mut stream).is_some());
@@ -289,8 +289,8 @@ mod tests {
         channel.vote(to.clone(), 1, Duration::from_millis(300));
         let mut stream = shake_hands(&listener);
         channel.vote(to, 2, BOUND);
-        assert_eq!(channel.answer(), (1, Err(Unanswered::TimedOut)));
-        assert_eq!(channel.answer(), (2, Err(Unanswered::Unreachable)));
+        assert_eq!(channel.next_response(), (1, Err(CallError::TimedOut)));
+        assert_eq!(channel.next_response(), (2, Err(CallError::Unreachable)));
         while request(&mut stream).is_some() {}
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_zk_migration::ZooKeeperStart;
-use milena_zookeeper::{Action, Address, Answer, Code, Request, Session, Tree};
+use milena_zookeeper::{Action, Address, Response, Code, Request, Session, Tree};
 
 use super::guard::{Guard, Socket};
 use crate::os::clock::Clock;
@@ -33,7 +33,7 @@ pub struct Client {
     pub time_limit: Duration,
     /// The tags of the in-flight requests, and the responses so far.
     asked: Range<u64>,
-    answers: BTreeMap<u64, Result<Answer, Code>>,
+    responses: BTreeMap<u64, Result<Response, Code>>,
     has_changed: bool,
     /// The last connection error, and the number of failures since the last success.
     trouble: String,
@@ -64,7 +64,7 @@ impl Client {
             clock,
             time_limit: start.session_timeout,
             asked: 0..0,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             has_changed: false,
             trouble: "the server did not respond in time".to_owned(),
             failed: 0,
@@ -139,7 +139,7 @@ impl Client {
         if self.session.is_open() && !was_open {
             return; // a login has completed, which the caller may be waiting for
         }
-        if !self.asked.is_empty() && self.is_answered() {
+        if !self.asked.is_empty() && self.has_all_responses() {
             return;
         }
         let until = until.min(self.session.deadline());
@@ -165,16 +165,16 @@ impl Client {
         }
     }
 
-    fn is_answered(&self) -> bool {
-        self.answers.len() as u64 == self.asked.end - self.asked.start
+    fn has_all_responses(&self) -> bool {
+        self.responses.len() as u64 == self.asked.end - self.asked.start
     }
 
     fn ask_some(
         &mut self,
         requests: impl Iterator<Item = Request>,
-        answers: &mut Vec<Result<Answer, Code>>,
+        responses: &mut Vec<Result<Response, Code>>,
     ) {
-        self.answers.clear();
+        self.responses.clear();
         self.asked = self.asked.end..self.asked.end;
         let now = self.now();
         for request in requests {
@@ -182,11 +182,11 @@ impl Client {
             self.asked.end += 1;
         }
         let until = now + self.time_limit;
-        while !self.is_answered() && self.now() < until {
+        while !self.has_all_responses() && self.now() < until {
             self.step(until);
         }
         for tag in self.asked.clone() {
-            answers.push(self.answers.remove(&tag).unwrap_or_else(|| {
+            responses.push(self.responses.remove(&tag).unwrap_or_else(|| {
                 self.session.forget(tag);
                 Err(Code::TimedOut)
             }));
@@ -230,10 +230,10 @@ impl Client {
             }
             Action::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
             // A late response is discarded.
-            Action::Answer(tag, answer) if self.asked.contains(&tag) => {
-                self.answers.insert(tag, answer);
+            Action::Response(tag, response) if self.asked.contains(&tag) => {
+                self.responses.insert(tag, response);
             }
-            Action::Answer(..) => {}
+            Action::Response(..) => {}
             Action::Changed(_) => self.has_changed = true,
             Action::Began | Action::Resumed => (self.has_changed, self.failed) = (true, 0),
         }
@@ -278,18 +278,18 @@ impl Client {
 }
 
 impl Tree for Client {
-    fn ask(&mut self, request: Request) -> Result<Answer, Code> {
-        let mut answers = self.ask_all(vec![request]);
-        answers.pop().expect("each request has a response")
+    fn ask(&mut self, request: Request) -> Result<Response, Code> {
+        let mut responses = self.ask_all(vec![request]);
+        responses.pop().expect("each request has a response")
     }
 
-    fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Answer, Code>> {
-        let mut answers = Vec::with_capacity(requests.len());
+    fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Response, Code>> {
+        let mut responses = Vec::with_capacity(requests.len());
         let mut requests = requests.into_iter();
         while requests.len() > 0 {
-            self.ask_some(requests.by_ref().take(ASKED_MAX), &mut answers);
+            self.ask_some(requests.by_ref().take(ASKED_MAX), &mut responses);
         }
-        answers
+        responses
     }
 
     fn session(&self) -> i64 {

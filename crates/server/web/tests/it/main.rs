@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 use milena_tls::{ClientTls, ServerTls};
-use milena_web::{Address, Answer, Body, Options, Request, Response, Server};
+use milena_web::{Address, ResponseFuture, Body, Options, Request, Response, Server};
 use rustls::{ClientConnection, StreamOwned};
 
-fn start(options: Options, site: impl Fn(Request) -> Answer + Send + Sync + 'static) -> Server {
+fn start(options: Options, site: impl Fn(Request) -> ResponseFuture + Send + Sync + 'static) -> Server {
     let address: Address = "127.0.0.1:0".parse().unwrap();
     Server::start(address.bind().unwrap(), options, Arc::new(site)).unwrap()
 }
@@ -31,7 +31,7 @@ fn get(host: &str) -> String {
     format!("GET /a?b=%3C+c HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")
 }
 
-fn echo(mut request: Request) -> Answer {
+fn echo(mut request: Request) -> ResponseFuture {
     Box::pin(async move {
         match request.body(10).await {
             Ok(body) => {

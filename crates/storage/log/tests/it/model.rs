@@ -513,7 +513,7 @@ impl Pair {
 }
 
 #[test]
-fn a_log_gives_the_same_answers_as_a_list_of_batches() {
+fn a_log_behaves_like_a_list_of_batches() {
     for_each_seed(40, |seed| {
         let mut pair = Pair::new(seed);
         for _ in 0..250 {

@@ -5,7 +5,7 @@
 //! 1. [`Fetcher::follow`] for each partition that this broker follows.
 //! 2. [`Fetcher::next`], and sends the returned [`NextRequest`]. At most one request is in flight.
 //! 3. [`Fetcher::fetched`] once per response.
-//! 4. [`Fetcher::on_partition_answer`] for each partition in the response. It returns a [`FollowerAction`]: append or
+//! 4. [`Fetcher::on_partition_result`] for each partition in the response. It returns a [`FollowerAction`]: append or
 //!    truncate.
 //! 5. [`Fetcher::on_action_done`] after performing the action.
 //!
@@ -97,7 +97,7 @@ pub enum NextRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestOutcome {
     /// The leader responded with this fetch session id; 0 means no session.
-    Answered {
+    Responded {
         session_id: i32,
     },
     Refused(ErrorCode),
@@ -107,7 +107,7 @@ pub enum RequestOutcome {
 
 /// One partition's result in a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartitionAnswer {
+pub struct PartitionResult {
     pub error: ErrorCode,
     pub divergence: Option<Divergence>,
 }
@@ -391,7 +391,7 @@ impl Fetcher {
     pub fn fetched(&mut self, end: RequestOutcome, now: Instant) {
         self.in_flight = false;
         match end {
-            RequestOutcome::Answered { session_id } => self.session.answered(session_id),
+            RequestOutcome::Responded { session_id } => self.session.on_response(session_id),
             RequestOutcome::Refused(code) if is_session_error(code) => self.session.refused(code),
             RequestOutcome::Refused(_) | RequestOutcome::Lost => {
                 self.session.lost();
@@ -401,18 +401,18 @@ impl Fetcher {
     }
 
     /// Reports that a ListOffsets request ([`NextRequest::Offsets`]) has completed, with or without a response.
-    pub fn offsets_answered(&mut self, answered: bool, now: Instant) {
+    pub fn on_offsets_done(&mut self, has_response: bool, now: Instant) {
         self.in_flight = false;
-        if !answered {
+        if !has_response {
             self.not_before = now + self.backoff;
         }
     }
 
     /// Returns the action for one partition of a fetch response.
-    pub fn on_partition_answer(
+    pub fn on_partition_result(
         &mut self,
         id: TopicIdPartition,
-        answer: PartitionAnswer,
+        result: PartitionResult,
         now: Instant,
     ) -> FollowerAction {
         let (Some(progress), Some(position)) =
@@ -424,8 +424,8 @@ impl Fetcher {
         if position.leader_epoch != leader_epoch || progress.state != FetchState::Fetching {
             return FollowerAction::Nothing;
         }
-        match answer.error {
-            ErrorCode::None => match answer.divergence {
+        match result.error {
+            ErrorCode::None => match result.divergence {
                 Some(divergence) => FollowerAction::Truncate {
                     position,
                     divergence,
@@ -467,7 +467,7 @@ impl Fetcher {
         &mut self,
         id: TopicIdPartition,
         asked: (Epoch, LeaderOffset),
-        answer: Result<Offset, ErrorCode>,
+        result: Result<Offset, ErrorCode>,
         now: Instant,
     ) -> OutOfRangeAction {
         let Some(progress) = self.partitions.get_mut(&id) else {
@@ -479,7 +479,7 @@ impl Fetcher {
         if asked != (progress.leader_epoch, which) {
             return OutOfRangeAction::Nothing;
         }
-        match (answer, which) {
+        match (result, which) {
             (Ok(end), LeaderOffset::End) if end < position.offset => OutOfRangeAction::TruncateTo {
                 position,
                 offset: end,

@@ -102,7 +102,7 @@ impl Session {
     }
 
     /// Handles a response. A leader whose session cache is full returns session id 0.
-    pub fn answered(&mut self, session_id: i32) {
+    pub fn on_response(&mut self, session_id: i32) {
         match (session_id, self.epoch) {
             (0, _) => (self.id, self.epoch) = (0, 0),
             (id, 0) => (self.id, self.epoch) = (id, 1),

@@ -7,7 +7,7 @@ use milena_base::{Epoch, ErrorCode, Instant, Offset, TopicIdPartition, Uuid};
 use milena_replica::Divergence;
 use milena_replica::fetcher::{
     ActionOutcome, Fetcher, FollowerAction, LeaderOffset, LogState, NextRequest, OutOfRangeAction,
-    PartitionAnswer, RequestOutcome,
+    PartitionResult, RequestOutcome,
 };
 use milena_testkit::Command;
 
@@ -33,7 +33,7 @@ impl Machine {
         }
     }
 
-    pub fn answer(&mut self, line: &str) -> String {
+    pub fn run(&mut self, line: &str) -> String {
         let command = Command::parse(line);
         let now = Instant::from_millis(self.mono);
         match command.name() {
@@ -56,7 +56,7 @@ impl Machine {
             "answered" => {
                 let session_id = command.get("session");
                 self.fetcher
-                    .fetched(RequestOutcome::Answered { session_id }, now);
+                    .fetched(RequestOutcome::Responded { session_id }, now);
             }
             "refused" => {
                 let code = ErrorCode::from_code(command.word(0)).unwrap();
@@ -74,7 +74,7 @@ impl Machine {
             "again" => self.settled(&command, ActionOutcome::Again, now),
             "failed" => self.settled(&command, ActionOutcome::Failed, now),
             "offset" => return self.offset(&command, now),
-            "offsets_lost" => self.fetcher.offsets_answered(false, now),
+            "offsets_lost" => self.fetcher.on_offsets_done(false, now),
             other => panic!("no command {other:?}"),
         }
         String::new()
@@ -129,7 +129,7 @@ impl Machine {
 
     fn told(&mut self, command: &Command, now: Instant) -> String {
         let diverges: Option<i32> = command.find("diverges");
-        let told = PartitionAnswer {
+        let told = PartitionResult {
             error: ErrorCode::from_code(command.find("error").unwrap_or(0)).unwrap(),
             divergence: diverges.map(|epoch| Divergence {
                 epoch: Epoch(epoch),
@@ -138,7 +138,7 @@ impl Machine {
         };
         match self
             .fetcher
-            .on_partition_answer(id(command.word(0)), told, now)
+            .on_partition_result(id(command.word(0)), told, now)
         {
             FollowerAction::Nothing => String::new(),
             FollowerAction::Append {
@@ -165,20 +165,20 @@ impl Machine {
     }
 
     fn offset(&mut self, command: &Command, now: Instant) -> String {
-        self.fetcher.offsets_answered(true, now);
+        self.fetcher.on_offsets_done(true, now);
         let partition: i32 = command.word(0);
         let (id, epoch, which) = *self
             .asked
             .iter()
             .find(|(id, ..)| id.partition == partition)
             .expect("it was asked for");
-        let answer = match command.find::<i16>("error") {
+        let result = match command.find::<i16>("error") {
             Some(code) => Err(ErrorCode::from_code(code).unwrap()),
             None => Ok(Offset(command.get("is"))),
         };
         match self
             .fetcher
-            .on_leader_offset(id, (epoch, which), answer, now)
+            .on_leader_offset(id, (epoch, which), result, now)
         {
             OutOfRangeAction::Nothing => String::new(),
             OutOfRangeAction::TruncateTo { offset, .. } => format!("truncate to {offset}"),

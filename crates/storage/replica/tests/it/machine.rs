@@ -15,7 +15,7 @@ use milena_records::{
 };
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
-    AppendRefused, Assignment, Divergence, FetchNote, Isolation, IsrAnswer, IsrProposal,
+    AppendRefused, Assignment, Divergence, FetchNote, Isolation, IsrResult, IsrProposal,
     LookedUpBy, Lookup, Offsets, Partition, PartitionRead, ReadFrom, ReadRefused,
 };
 use milena_testkit::Command;
@@ -75,7 +75,7 @@ impl Machine {
     }
 
     /// Runs a command. Returns its result, and the partition's offsets if they changed.
-    pub fn answer(&mut self, line: &str) -> String {
+    pub fn run(&mut self, line: &str) -> String {
         let command = Command::parse(line);
         let mut out = self.act(&command);
         let offsets = self.partition.offsets();
@@ -131,7 +131,7 @@ impl Machine {
             }
             "propose" => self.propose(),
             "wait" => self.wait(),
-            "answer" => self.isr_answer(command),
+            "answer" => self.isr_result(command),
             "replicate" => self.replicate(command),
             "told" => self.told(command),
             "truncate" => self.truncate(command),
@@ -276,17 +276,17 @@ impl Machine {
         text + &said(" high_watermark_moved", waits.high_watermark_moved)
     }
 
-    fn isr_answer(&mut self, command: &Command) -> String {
+    fn isr_result(&mut self, command: &Command) -> String {
         let proposal = self.proposal.clone().expect("a proposal to answer");
-        let answer = match command.find::<i16>("error") {
-            Some(code) => IsrAnswer::Failed(ErrorCode::from_code(code).unwrap()),
-            None => IsrAnswer::Committed {
+        let result = match command.find::<i16>("error") {
+            Some(code) => IsrResult::Failed(ErrorCode::from_code(code).unwrap()),
+            None => IsrResult::Committed {
                 leader_epoch: proposal.leader_epoch,
                 partition_epoch: command.get("partition_epoch"),
                 isr: proposal.isr.iter().map(|(id, _)| *id).collect(),
             },
         };
-        let (moved, again) = self.partition.on_isr_answer(&proposal, &answer);
+        let (moved, again) = self.partition.on_isr_result(&proposal, &result);
         said("high_watermark_moved", moved) + &said(" send_again", again)
     }
 
@@ -362,14 +362,14 @@ impl Machine {
             last_fetched_epoch: command.find("last_epoch").unwrap_or(-1),
             from,
         });
-        let answer = match read {
-            Ok(answer) => answer,
+        let result = match read {
+            Ok(result) => result,
             Err(refused) => return read_code(refused),
         };
-        if let Some(told) = answer.divergence {
+        if let Some(told) = result.divergence {
             return format!("diverges epoch={} end={}", told.epoch, told.end_offset);
         }
-        let mut out = match &answer.slice {
+        let mut out = match &result.slice {
             None => String::from("nothing"),
             Some(slice) => {
                 let mut bytes = vec![0; slice.length as usize];
@@ -384,7 +384,7 @@ impl Machine {
                 spans.collect::<Vec<_>>().join(" ")
             }
         };
-        if let Some(aborted) = answer.aborted.filter(|aborted| !aborted.is_empty()) {
+        if let Some(aborted) = result.aborted.filter(|aborted| !aborted.is_empty()) {
             let _ = write!(out, " aborted={aborted:?}");
         }
         out

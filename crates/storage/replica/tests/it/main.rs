@@ -15,10 +15,10 @@ mod tiered;
 fn transcripts() {
     milena_testkit::check_each("partition", || {
         let mut machine = machine::Machine::new();
-        move |line: &str| machine.answer(line)
+        move |line: &str| machine.run(line)
     });
     milena_testkit::check_each("fetcher", || {
         let mut machine = fetching::Machine::new();
-        move |line: &str| machine.answer(line)
+        move |line: &str| machine.run(line)
     });
 }

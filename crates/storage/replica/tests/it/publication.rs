@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use milena_base::{BrokerId, Epoch, Now, Offset};
 use milena_log::{AppendOrigin, LogOptions};
 use milena_replica::{
-    Assignment, Isolation, Offsets, Partition, PartitionRead, ReadAnswer, ReadFrom, ReadRefused,
+    Assignment, Isolation, Offsets, Partition, PartitionRead, ReadResult, ReadFrom, ReadRefused,
 };
 
 use crate::machine::{partition, records};
@@ -126,7 +126,7 @@ fn read(partition: &Partition, offsets: Offsets) {
         from: ReadFrom::Consumer(Isolation::ReadCommitted),
     };
     match partition.read(wanted) {
-        Ok(ReadAnswer { slice, .. }) => assert!(slice.is_some(), "{offset} of {offsets:?}"),
+        Ok(ReadResult { slice, .. }) => assert!(slice.is_some(), "{offset} of {offsets:?}"),
         Err(ReadRefused::Code(_)) => assert!(partition.reader().log_start() > offset),
         Err(ReadRefused::Fault(fault)) => panic!("{fault:?}"),
     }

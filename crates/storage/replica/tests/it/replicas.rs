@@ -14,10 +14,10 @@ use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
 use milena_records::{BatchBuilder, Codec, NewRecord, batches, check_replicated};
 use milena_replica::fetcher::{
     ActionOutcome, Fetcher, FollowerAction, LogState, NextRequest, OutOfRangeAction,
-    PartitionAnswer, RequestOutcome,
+    PartitionResult, RequestOutcome,
 };
 use milena_replica::{
-    Assignment, FetchNote, IsrAnswer, IsrProposal, Partition, PartitionRead, ReadAnswer, ReadFrom,
+    Assignment, FetchNote, IsrResult, IsrProposal, Partition, PartitionRead, ReadResult, ReadFrom,
     ReadRefused,
 };
 use milena_testkit::for_each_seed;
@@ -32,7 +32,7 @@ fn id() -> TopicIdPartition {
 
 /// A response in flight to a follower.
 enum Reply {
-    Fetch(Result<(ReadAnswer, Vec<u8>), ErrorCode>),
+    Fetch(Result<(ReadResult, Vec<u8>), ErrorCode>),
     Offsets(Vec<Result<Offset, ErrorCode>>),
     Lost,
 }
@@ -53,7 +53,7 @@ struct World {
     nodes: BTreeMap<i32, Node>,
     /// All assignments that the controller committed, in order.
     metadata: Vec<Assignment>,
-    proposal: Option<(i32, IsrProposal, Option<IsrAnswer>)>,
+    proposal: Option<(i32, IsrProposal, Option<IsrResult>)>,
     /// Produces that wait for the in-sync replicas: value, leader, leader epoch, end offset.
     pending: Vec<(u64, i32, Epoch, Offset)>,
     acked: BTreeMap<Offset, u64>,
@@ -245,15 +245,15 @@ impl World {
         let node = self.nodes.get_mut(&broker).unwrap();
         let (partition, (_, fetcher)) = (&node.partition, node.fetcher.as_mut().unwrap());
         match (order, reply) {
-            (NextRequest::Fetch(_), Reply::Fetch(answer)) => {
-                fetcher.fetched(RequestOutcome::Answered { session_id: 0 }, now.mono);
-                self.truncations += take_fetch(partition, fetcher, answer, now);
+            (NextRequest::Fetch(_), Reply::Fetch(result)) => {
+                fetcher.fetched(RequestOutcome::Responded { session_id: 0 }, now.mono);
+                self.truncations += take_fetch(partition, fetcher, result, now);
             }
-            (NextRequest::Offsets(asked), Reply::Offsets(answers)) => {
-                fetcher.offsets_answered(true, now.mono);
-                for ((id, epoch, which), answer) in asked.iter().zip(answers) {
+            (NextRequest::Offsets(asked), Reply::Offsets(results)) => {
+                fetcher.on_offsets_done(true, now.mono);
+                for ((id, epoch, which), result) in asked.iter().zip(results) {
                     let asked = (*epoch, *which);
-                    let done = match fetcher.on_leader_offset(*id, asked, answer, now.mono) {
+                    let done = match fetcher.on_leader_offset(*id, asked, result, now.mono) {
                         OutOfRangeAction::Nothing => continue,
                         OutOfRangeAction::TruncateTo { position, offset } => {
                             partition.truncate_to(position, offset, now)
@@ -270,7 +270,7 @@ impl World {
                 }
             }
             (NextRequest::Fetch(_), _) => fetcher.fetched(RequestOutcome::Lost, now.mono),
-            (NextRequest::Offsets(_), _) => fetcher.offsets_answered(false, now.mono),
+            (NextRequest::Offsets(_), _) => fetcher.on_offsets_done(false, now.mono),
         }
     }
 
@@ -290,31 +290,31 @@ impl World {
                 self.proposal = proposal.map(|proposal| (broker, proposal, None));
             }
             Some((leader, proposal, None)) => {
-                let answer = self.decide(leader, &proposal);
+                let result = self.decide(leader, &proposal);
                 // If the response is lost, the leader resends the proposal.
-                let answer = (!self.prng.chance(1, 10)).then_some(answer);
-                self.proposal = Some((leader, proposal, answer));
+                let result = (!self.prng.chance(1, 10)).then_some(result);
+                self.proposal = Some((leader, proposal, result));
             }
-            Some((leader, proposal, Some(answer))) => {
+            Some((leader, proposal, Some(result))) => {
                 self.nodes[&leader]
                     .partition
-                    .on_isr_answer(&proposal, &answer);
+                    .on_isr_result(&proposal, &result);
             }
         }
     }
 
-    fn decide(&mut self, leader: i32, proposal: &IsrProposal) -> IsrAnswer {
+    fn decide(&mut self, leader: i32, proposal: &IsrProposal) -> IsrResult {
         let now = self.current();
         if now.leader.0 != leader || now.leader_epoch != proposal.leader_epoch {
-            return IsrAnswer::Failed(ErrorCode::FencedLeaderEpoch);
+            return IsrResult::Failed(ErrorCode::FencedLeaderEpoch);
         }
         if now.partition_epoch != proposal.partition_epoch {
-            return IsrAnswer::Failed(ErrorCode::InvalidUpdateVersion);
+            return IsrResult::Failed(ErrorCode::InvalidUpdateVersion);
         }
         let alive = self.alive();
         let isr: Vec<BrokerId> = proposal.isr.iter().map(|(id, _)| *id).collect();
         if isr.iter().any(|id| !alive.contains(&id.0)) {
-            return IsrAnswer::Failed(ErrorCode::IneligibleReplica);
+            return IsrResult::Failed(ErrorCode::IneligibleReplica);
         }
         let next = Assignment {
             partition_epoch: now.partition_epoch + 1,
@@ -322,13 +322,13 @@ impl World {
             recovering: false,
             ..now.clone()
         };
-        let answer = IsrAnswer::Committed {
+        let result = IsrResult::Committed {
             leader_epoch: next.leader_epoch,
             partition_epoch: next.partition_epoch,
             isr,
         };
         self.metadata.push(next);
-        answer
+        result
     }
 
     fn alive(&self) -> BTreeSet<i32> {
@@ -499,10 +499,10 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                 broker_epoch: -1,
             };
             Reply::Fetch(match leader.read_as_follower(wanted, &note, now) {
-                Ok((answer, _)) => {
-                    let slice = answer.slice.as_ref();
+                Ok((result, _)) => {
+                    let slice = result.slice.as_ref();
                     let bytes = slice.map(|slice| slice.read().unwrap());
-                    Ok((answer, bytes.unwrap_or_default()))
+                    Ok((result, bytes.unwrap_or_default()))
                 }
                 Err(ReadRefused::Code(code)) => Err(code),
                 Err(ReadRefused::Fault(fault)) => panic!("{fault}"),
@@ -510,7 +510,7 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
         }
         NextRequest::Offsets(asked) => {
             use milena_replica::{LookedUpBy, Lookup, fetcher::LeaderOffset};
-            let answers = asked.iter().map(|(_, epoch, which)| {
+            let results = asked.iter().map(|(_, epoch, which)| {
                 let lookup = match which {
                     LeaderOffset::End => Lookup::Latest,
                     LeaderOffset::Start => Lookup::Earliest,
@@ -522,7 +522,7 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                     Err(ReadRefused::Fault(fault)) => panic!("{fault}"),
                 }
             });
-            Reply::Offsets(answers.collect())
+            Reply::Offsets(results.collect())
         }
     }
 }
@@ -531,14 +531,14 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
 fn take_fetch(
     partition: &Partition,
     fetcher: &mut Fetcher,
-    answer: Result<(ReadAnswer, Vec<u8>), ErrorCode>,
+    result: Result<(ReadResult, Vec<u8>), ErrorCode>,
     now: Now,
 ) -> u32 {
-    let told = PartitionAnswer {
-        error: answer.as_ref().err().copied().unwrap_or(ErrorCode::None),
-        divergence: answer.as_ref().ok().and_then(|(a, _)| a.divergence),
+    let told = PartitionResult {
+        error: result.as_ref().err().copied().unwrap_or(ErrorCode::None),
+        divergence: result.as_ref().ok().and_then(|(a, _)| a.divergence),
     };
-    let (epoch, done, cut) = match fetcher.on_partition_answer(id(), told, now.mono) {
+    let (epoch, done, cut) = match fetcher.on_partition_result(id(), told, now.mono) {
         FollowerAction::Nothing => return 0,
         FollowerAction::Truncate {
             position,
@@ -555,9 +555,9 @@ fn take_fetch(
             leader_epoch,
             fetched_from,
         } => {
-            let (answer, bytes) = answer.unwrap();
+            let (result, bytes) = result.unwrap();
             let batches = check_replicated(bytes.into()).unwrap();
-            let (high, start) = (answer.high_watermark, answer.log_start);
+            let (high, start) = (result.high_watermark, result.log_start);
             let done = partition.append_as_follower(
                 leader_epoch,
                 fetched_from,

@@ -58,7 +58,7 @@ impl Talk {
         talk.0.connected(at(0));
         let asked = talk.asked();
         assert_eq!(asked.request_api_key, ApiKey::ApiVersions.code());
-        talk.answers(&asked, &versions(apis), at(0));
+        talk.respond(&asked, &versions(apis), at(0));
         assert_eq!(talk.says(at(0)), ["opened"]);
         talk
     }
@@ -74,7 +74,7 @@ impl Talk {
         request.map(|(_, header, body)| (header, body))
     }
 
-    fn answers<M: Message>(&mut self, to: &RequestHeader, body: &M, now: Instant) {
+    fn respond<M: Message>(&mut self, to: &RequestHeader, body: &M, now: Instant) {
         let bytes = frame(to, body);
         self.0.buffer().extend_from_slice(&bytes);
         self.0.received(now);
@@ -97,8 +97,8 @@ impl Talk {
                 self.0.go_on(work.carry_out(), now);
                 "ran an external login step".to_owned()
             }
-            Action::Answer(number, Ok(_)) => format!("{number} answered"),
-            Action::Answer(number, Err(why)) => format!("{number} {why:?}"),
+            Action::Response(number, Ok(_)) => format!("{number} answered"),
+            Action::Response(number, Err(why)) => format!("{number} {why:?}"),
             Action::Close(why) => format!("close: {why}"),
         }
     }
@@ -124,10 +124,10 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
     talk.0.connected(at(0));
     let asked = talk.asked();
     assert!(talk.request().is_none(), "no call before the versions");
-    talk.answers(&asked, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
+    talk.respond(&asked, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
     let asked = talk.asked();
     assert_eq!(asked.request_api_version, 3, "the highest common version");
-    talk.answers(&asked, &HeartbeatResponse::default(), at(0));
+    talk.respond(&asked, &HeartbeatResponse::default(), at(0));
     assert_eq!(talk.says(at(0)), ["opened", "1 answered"]);
 }
 
@@ -147,10 +147,10 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
         }],
         ..ApiVersionsResponse::default()
     };
-    talk.answers(&asked, &unsupported, at(0));
+    talk.respond(&asked, &unsupported, at(0));
     let asked = talk.asked();
     assert_eq!(asked.request_api_version, 2);
-    talk.answers(&asked, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
+    talk.respond(&asked, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
     assert_eq!(talk.says(at(0)), ["opened"]);
 }
 
@@ -160,7 +160,7 @@ fn an_out_of_order_response_closes_the_connection() {
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
     let (_first, second) = (talk.asked(), talk.asked());
-    talk.answers(&second, &HeartbeatResponse::default(), at(1));
+    talk.respond(&second, &HeartbeatResponse::default(), at(1));
     let said = [
         "close: it sent correlation id 2, but 1 was expected",
         "1 Unreachable",
@@ -202,7 +202,7 @@ fn a_full_queue_rejects_calls() {
     }
     assert_eq!(talk.says(at(0)), ["4 Overloaded"]);
     let asked = talk.asked();
-    talk.answers(&asked, &HeartbeatResponse::default(), at(0));
+    talk.respond(&asked, &HeartbeatResponse::default(), at(0));
     talk.0.call(heartbeat(5, at(30)), at(0));
     assert_eq!(talk.says(at(0)), ["1 answered"]);
 }
@@ -217,7 +217,7 @@ fn a_produce_without_a_response_can_be_between_two_calls() {
     talk.0.call(heartbeat(2, at(30)), at(0));
     let asked = [(); 3].map(|()| talk.asked());
     for asked in [&asked[0], &asked[2]] {
-        talk.answers(asked, &HeartbeatResponse::default(), at(0));
+        talk.respond(asked, &HeartbeatResponse::default(), at(0));
     }
     assert_eq!(talk.says(at(0)), ["1 answered", "2 answered"]);
 }
@@ -256,7 +256,7 @@ fn the_backoff_doubles_until_a_connection_is_open() {
     for pause in [1, 2, 4, 4] {
         talk.0.call(heartbeat(1, at(100)), at(now));
         assert_eq!(talk.says(at(now)), ["connect"]);
-        talk.0.ended(Unanswered::Refused, at(now));
+        talk.0.ended(CallError::Refused, at(now));
         assert_eq!(talk.says(at(now)), ["1 Refused"]);
         talk.0.call(heartbeat(2, at(now)), at(now));
         assert_eq!(talk.says(at(now)), ["2 TimedOut"], "it waits for the pause");
@@ -266,8 +266,8 @@ fn the_backoff_doubles_until_a_connection_is_open() {
     assert_eq!(talk.says(at(now)), ["connect"]);
     talk.0.connected(at(now));
     let asked = talk.asked();
-    talk.answers(&asked, &versions(&[]), at(now));
-    talk.0.ended(Unanswered::Unreachable, at(now));
+    talk.respond(&asked, &versions(&[]), at(now));
+    talk.0.ended(CallError::Unreachable, at(now));
     talk.says(at(now));
     talk.0.call(heartbeat(4, at(100)), at(now));
     assert_eq!(talk.0.deadline(), at(now + 1));
@@ -279,7 +279,7 @@ fn an_idle_connection_is_closed() {
     talk.0.call(heartbeat(1, at(300)), at(5));
     let asked = talk.asked();
     assert_eq!(talk.says(at(200)), [""; 0], "an answer is awaited");
-    talk.answers(&asked, &HeartbeatResponse::default(), at(200));
+    talk.respond(&asked, &HeartbeatResponse::default(), at(200));
     assert_eq!(talk.says(at(259)), ["1 answered"]);
     assert_eq!(
         talk.says(at(260)),
@@ -313,19 +313,19 @@ impl Talk {
     fn lets_in(&mut self, now: Instant) {
         let asked = self.asked();
         assert_eq!(asked.request_api_key, ApiKey::SaslHandshake.code());
-        self.answers(&asked, &SaslHandshakeResponse::default(), now);
+        self.respond(&asked, &SaslHandshakeResponse::default(), now);
         for (message, challenge, session_lifetime_ms) in
             [("hello", "which colour?", 0), ("blue", "welcome", 100_000)]
         {
             let (asked, body) = self.request().expect("a message of the mechanism");
             assert_eq!(asked.request_api_key, ApiKey::SaslAuthenticate.code());
             assert!(body.windows(message.len()).any(|w| w == message.as_bytes()));
-            let answer = SaslAuthenticateResponse {
+            let response = SaslAuthenticateResponse {
                 auth_bytes: challenge.into(),
                 session_lifetime_ms,
                 ..SaslAuthenticateResponse::default()
             };
-            self.answers(&asked, &answer, now);
+            self.respond(&asked, &response, now);
         }
     }
 
@@ -335,7 +335,7 @@ impl Talk {
         talk.0.connected(at(0));
         let asked = talk.asked();
         let apis = [(ApiKey::Heartbeat, 4), (ApiKey::SaslAuthenticate, 2)];
-        talk.answers(&asked, &versions(&apis), at(0));
+        talk.respond(&asked, &versions(&apis), at(0));
         talk
     }
 }
@@ -348,7 +348,7 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     assert_eq!(talk.says(at(0)), ["opened"]);
     let first = talk.asked();
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
-    talk.answers(&first, &HeartbeatResponse::default(), at(40));
+    talk.respond(&first, &HeartbeatResponse::default(), at(40));
     // One call is in flight and another is queued when re-authentication becomes due.
     talk.0.call(heartbeat(2, at(99)), at(84));
     let second = talk.asked();
@@ -356,11 +356,11 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     assert_eq!(talk.0.deadline(), at(85));
     assert_eq!(talk.says(at(85)), [""; 0]);
     talk.0.call(heartbeat(3, at(99)), at(85));
-    talk.answers(&second, &HeartbeatResponse::default(), at(85));
+    talk.respond(&second, &HeartbeatResponse::default(), at(85));
     talk.lets_in(at(85));
     let third = talk.asked();
     assert_eq!(third.request_api_key, ApiKey::Heartbeat.code());
-    talk.answers(&third, &HeartbeatResponse::default(), at(85));
+    talk.respond(&third, &HeartbeatResponse::default(), at(85));
     assert_eq!(talk.says(at(85)), ["2 answered", "opened", "3 answered"]);
 }
 
@@ -372,7 +372,7 @@ fn a_rejected_login_closes_the_connection_with_its_reason() {
         error_code: ErrorCode::UnsupportedSaslMechanism.code(),
         mechanisms: vec!["PLAIN".into(), "SCRAM-SHA-512".into()],
     };
-    talk.answers(&asked, &refusal, at(0));
+    talk.respond(&asked, &refusal, at(0));
     let said = [
         "close: it does not support the SASL mechanism COLOUR; enabled mechanisms: PLAIN, SCRAM-SHA-512",
         "1 Unreachable",
@@ -403,9 +403,9 @@ fn a_login_that_waits_for_external_work_times_out() {
         talk.0.connected(at(0));
         let asked = talk.asked();
         let apis = [(ApiKey::SaslAuthenticate, 2)];
-        talk.answers(&asked, &versions(&apis), at(0));
+        talk.respond(&asked, &versions(&apis), at(0));
         let asked = talk.asked();
-        talk.answers(&asked, &SaslHandshakeResponse::default(), at(0));
+        talk.respond(&asked, &SaslHandshakeResponse::default(), at(0));
         talk
     };
     let mut talk = begun();
@@ -413,7 +413,7 @@ fn a_login_that_waits_for_external_work_times_out() {
     assert_eq!(talk.says(at(0)), ["ran an external login step"]);
     let (asked, body) = talk.request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
-    talk.answers(&asked, &SaslAuthenticateResponse::default(), at(0));
+    talk.respond(&asked, &SaslAuthenticateResponse::default(), at(0));
     assert_eq!(talk.says(at(0)), ["opened"]);
 
     let mut talk = begun();

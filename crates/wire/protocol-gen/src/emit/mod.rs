@@ -41,7 +41,7 @@ fn module(out: &mut String, message: &Message) {
         types::emit(out, message, s);
         codec::emit(out, message, s);
         tables::emit(out, message, s);
-        refusals::answer(out, message, s);
+        refusals::emit_failable(out, message, s);
     }
     tables::message(out, message);
     line(out, format_args!("}}"));

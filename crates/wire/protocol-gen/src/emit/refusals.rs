@@ -120,13 +120,13 @@ fn inside(
     r: &Struct,
     named: &str,
 ) -> Option<String> {
-    let (asked, answered) = (only_list(q)?, only_list(r)?);
-    let Type::Struct(name) = element(answered)? else {
+    let (asked, response_list) = (only_list(q)?, only_list(r)?);
+    let Type::Struct(name) = element(response_list)? else {
         return None;
     };
     let always = asked.versions == request.versions && asked.nullable.is_empty();
     let entry = entry(request, element(asked)?, response, response.find(name))?;
-    let (module, list) = (names::snake(&response.name), names::field(&answered.name));
+    let (module, list) = (names::snake(&response.name), names::field(&response_list.name));
     let of = names::field(&asked.name);
     always.then(|| {
         format!(
@@ -149,8 +149,8 @@ fn only_list(s: &Struct) -> Option<&Field> {
     only.filter(|_| lists.next().is_none())
 }
 
-/// `Answer` of a response, and of each of its entries that has an error code somewhere.
-pub fn answer(out: &mut String, message: &Message, s: &Struct) {
+/// `Failable` of a response, and of each of its entries that has an error code somewhere.
+pub fn emit_failable(out: &mut String, message: &Message, s: &Struct) {
     if message.kind != Kind::Response || !can_fail(message, s) {
         return;
     }
@@ -171,7 +171,7 @@ pub fn answer(out: &mut String, message: &Message, s: &Struct) {
     line(
         out,
         format_args!(
-            "impl Answer for {} {{ fn failed(self, error: ErrorCode) -> Self {{ {body} }} }}",
+            "impl Failable for {} {{ fn failed(self, error: ErrorCode) -> Self {{ {body} }} }}",
             s.name
         ),
     );

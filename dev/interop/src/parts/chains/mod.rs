@@ -67,11 +67,11 @@ pub fn run_long() -> Result<(), String> {
 
 fn compare(count: u64) -> Result<(), String> {
     let cases: Vec<Case> = (0..count).map(generate::case).collect();
-    let answers = ask_java(&cases)?;
+    let java_verdicts = ask_java(&cases)?;
     let mut outcomes: BTreeMap<String, u64> = BTreeMap::new();
     let mut unexplained = Vec::new();
-    for (seed, (case, answer)) in cases.iter().zip(answers.lines()).enumerate() {
-        let (java_host, java) = answer.split_once(' ').ok_or("malformed output from Java")?;
+    for (seed, (case, line)) in cases.iter().zip(java_verdicts.lines()).enumerate() {
+        let (java_host, java) = line.split_once(' ').ok_or("malformed output from Java")?;
         let (ours, our_host) = verdicts(case)?;
         if our_host.to_string() != java_host {
             unexplained.push(format!(
@@ -136,7 +136,7 @@ fn verdicts(case: &Case) -> Result<(Result<(), Rejection>, bool), String> {
 /// Returns one line for each case. `Chains.java` describes the formats.
 fn ask_java(cases: &[Case]) -> Result<String, String> {
     let options = "--add-exports=java.base/sun.security.util=ALL-UNNAMED";
-    let mut child = java::start_answering_with("Chains", java::KAFKA, &[], options)?;
+    let mut child = java::start_piped_with("Chains", java::KAFKA, &[], options)?;
     let mut input = BufWriter::new(child.stdin.take().ok_or("no pipe to java")?);
     let hex = |all: &[Vec<u8>]| -> String {
         all.iter()
@@ -161,9 +161,9 @@ fn ask_java(cases: &[Case]) -> Result<String, String> {
         .wait_with_output()
         .map_err(|error| error.to_string())?;
     sent.map_err(|error| format!("to java: {error}"))?;
-    let answers = String::from_utf8_lossy(&output.stdout).into_owned();
-    if !output.status.success() || answers.lines().count() != cases.len() {
+    let java_verdicts = String::from_utf8_lossy(&output.stdout).into_owned();
+    if !output.status.success() || java_verdicts.lines().count() != cases.len() {
         return Err("Java did not return a verdict for every chain: see above".into());
     }
-    Ok(answers)
+    Ok(java_verdicts)
 }

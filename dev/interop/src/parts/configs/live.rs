@@ -184,7 +184,7 @@ impl Cluster {
             .iter()
             .map(|(key, value)| (key.to_string(), Some(value.to_string())))
             .collect();
-        let answer = match alter::check_new_topic(&self.context(), name, &given) {
+        let result = match alter::check_new_topic(&self.context(), name, &given) {
             Ok(configs) => {
                 let entries = self.layers.effective_topic(&configs);
                 self.resources
@@ -202,7 +202,7 @@ impl Cluster {
             Err(refused) => refused.to_string(),
         };
         self.comparer
-            .ask(&["create", name, &pairs(own.iter().copied())], &answer)
+            .ask(&["create", name, &pairs(own.iter().copied())], &result)
     }
 
     fn alter(
@@ -223,7 +223,7 @@ impl Cluster {
             })
             .collect();
         let outcome = self.outcome(kind, name, &current, &list);
-        let answer = match outcome {
+        let result = match outcome {
             Ok(configs) => {
                 self.resources.insert((kind, name.to_owned()), configs);
                 self.relayer()?;
@@ -236,7 +236,7 @@ impl Cluster {
             .map(|(op, key, value)| format!("{}={key}={value}", format!("{op:?}").to_uppercase()))
             .collect();
         self.comparer
-            .ask(&["alter", kind.name(), name, &text.join("\u{1f}")], &answer)
+            .ask(&["alter", kind.name(), name, &text.join("\u{1f}")], &result)
     }
 
     /// Returns the result of a change after validation by the broker and the controller.
@@ -278,9 +278,9 @@ impl Cluster {
             _ => Ok(self.layers.describe_broker()),
         };
         let entries = entries.map_err(|e| e.to_string())?;
-        let answer = lines(&entries, described);
+        let result = lines(&entries, described);
         self.comparer
-            .ask(&["describe", kind.name(), name, until], &answer)
+            .ask(&["describe", kind.name(), name, until], &result)
     }
 }
 

@@ -24,9 +24,9 @@ pub fn get(port: u16) -> Result<Page, String> {
     stream.set_read_timeout(Some(LIMIT)).map_err(said)?;
     let request = format!("GET /metrics HTTP/1.0\r\nHost: localhost:{port}\r\n\r\n");
     stream.write_all(request.as_bytes()).map_err(said)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).map_err(said)?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
+    let mut response = String::new();
+    stream.read_to_string(&mut response).map_err(said)?;
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.lines().next().unwrap_or_default();
     if status.contains(" 200 ") {
         parse(body)

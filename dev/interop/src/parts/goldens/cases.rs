@@ -22,7 +22,7 @@
 use std::fmt::Write;
 
 use super::masks::Masks;
-use super::worlds::{Answer, Tools};
+use super::worlds::{CaseOutput, Tools};
 use crate::parts::java;
 use crate::parts::server::Maker;
 
@@ -189,8 +189,8 @@ impl Case {
     }
 
     /// The parts of an output that are compared.
-    pub fn seen(&self, answer: &Answer, masks: &Masks) -> Result<Seen, String> {
-        let mut out: Vec<String> = answer.out.lines().map(|line| masks.apply(line)).collect();
+    pub fn seen(&self, output: &CaseOutput, masks: &Masks) -> Result<Seen, String> {
+        let mut out: Vec<String> = output.out.lines().map(|line| masks.apply(line)).collect();
         for mask in &self.masks {
             let regex = regex_lite::Regex::new(mask)
                 .map_err(|e| format!("{}: {mask}: {e}", self.name()))?;
@@ -205,9 +205,9 @@ impl Case {
             out.sort_unstable();
         }
         Ok(Seen {
-            status: answer.status,
+            status: output.status,
             out,
-            complaint: masks.apply(&super::masks::first_sentence(&answer.err)),
+            complaint: masks.apply(&super::masks::first_sentence(&output.err)),
         })
     }
 }
@@ -295,14 +295,14 @@ differs tool: it says more
     #[test]
     fn order_counts_unless_it_does_not() {
         let mut case = Case::default();
-        let answer = |out: &str| Answer {
+        let output = |out: &str| CaseOutput {
             status: 0,
             out: out.into(),
             err: String::new(),
             took: std::time::Duration::ZERO,
         };
         let masks = Masks::new();
-        let seen = |case: &Case, out| case.seen(&answer(out), &masks).expect("no masks");
+        let seen = |case: &Case, out| case.seen(&output(out), &masks).expect("no masks");
         let (there, back) = ("a\nb\n", "b\na\n");
         assert_ne!(seen(&case, there), seen(&case, back));
         let text = difference(&seen(&case, there), &seen(&case, back));

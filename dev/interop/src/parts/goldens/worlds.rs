@@ -44,7 +44,7 @@ pub enum Tools {
 
 /// A tool's output, with placeholders for the world's addresses and directories.
 #[derive(Debug)]
-pub struct Answer {
+pub struct CaseOutput {
     pub status: i32,
     pub out: String,
     pub err: String,
@@ -94,7 +94,7 @@ impl World {
         &mut self,
         case: &Case,
         host: Option<&mut ToolHost>,
-    ) -> Result<Option<Answer>, String> {
+    ) -> Result<Option<CaseOutput>, String> {
         if self.prefix != case.prefix {
             self.members.dismiss();
             self.prefix.clone_from(&case.prefix);
@@ -132,7 +132,7 @@ impl World {
             None if !here(tool) => return Ok(None),
             None => self.ours(tool, &words[1..], &typed)?,
         };
-        Ok(Some(Answer {
+        Ok(Some(CaseOutput {
             status: said.0,
             out: self.without_own(said.1),
             err: self.without_own(said.2),

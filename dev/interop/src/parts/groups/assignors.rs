@@ -174,13 +174,13 @@ impl History {
         if self.members[at].instance.is_some() && self.prng.chance(2, 3) {
             let request = self.leaving(at, LEAVE_FOR_A_WHILE);
             self.members[at].away = true;
-            self.take_answer(request)?;
+            self.send_heartbeat(request)?;
             return self.tell_written(out);
         }
         let request = self.leaving(at, LEAVE);
         writeln!(out, "leave {}", self.members[at].id)?;
         self.members.remove(at);
-        self.take_answer(request).map(|_| ())
+        self.send_heartbeat(request).map(|_| ())
     }
 
     fn leaving(&self, at: usize, epoch: i32) -> ConsumerGroupHeartbeatRequest {
@@ -212,7 +212,7 @@ impl History {
         }
         if self.members[at].there {
             let gone = self.leaving(at, LEAVE_FOR_A_WHILE);
-            self.take_answer(gone)?;
+            self.send_heartbeat(gone)?;
             self.tell_written(out)?;
             self.members[at].id = self.new_id();
         }
@@ -252,7 +252,7 @@ impl History {
             }
         );
         let epochs = self.driver.epochs;
-        let target = match self.take_answer(request)? {
+        let target = match self.send_heartbeat(request)? {
             true if self.driver.epochs > epochs => "assign",
             // The member's epoch is stale, so its changes are ignored.
             true => "late",
@@ -272,15 +272,15 @@ impl History {
     }
 
     /// Whether there is a new target.
-    fn take_answer(&mut self, request: ConsumerGroupHeartbeatRequest) -> std::io::Result<bool> {
+    fn send_heartbeat(&mut self, request: ConsumerGroupHeartbeatRequest) -> std::io::Result<bool> {
         let before = self.driver.computed;
         let leaves = request.member_epoch < 0;
-        let answer = self.driver.beat(request);
-        match answer.error_code {
+        let response = self.driver.beat(request);
+        match response.error_code {
             0 => Ok(!leaves && self.driver.computed > before),
             code => Err(std::io::Error::other(format!(
                 "history {}: error {code}: {:?}",
-                self.seed, answer.error_message
+                self.seed, response.error_message
             ))),
         }
     }

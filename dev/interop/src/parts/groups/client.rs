@@ -30,7 +30,7 @@ impl Client {
     ) -> Result<Client, String> {
         let mut arguments = vec![bootstrap, group, topic];
         arguments.extend(properties.iter().map(String::as_str));
-        let mut child = java::start_answering("GroupFacts", java::KAFKA, &arguments)?;
+        let mut child = java::start_piped("GroupFacts", java::KAFKA, &arguments)?;
         let stdin = child.stdin.take().ok_or("no pipe to java")?;
         let stdout = child.stdout.take().ok_or("no pipe from java")?;
         Ok(Client {
@@ -45,9 +45,9 @@ impl Client {
         let io = |error: std::io::Error| format!("{line}: {error}");
         writeln!(self.stdin, "{line}").map_err(io)?;
         self.stdin.flush().map_err(io)?;
-        let mut answer = String::new();
-        self.stdout.read_line(&mut answer).map_err(io)?;
-        match answer.trim_end() {
+        let mut response = String::new();
+        self.stdout.read_line(&mut response).map_err(io)?;
+        match response.trim_end() {
             ok if ok.starts_with("ok") => Ok(ok.to_owned()),
             other => Err(format!("{line}: {other:?}")),
         }
@@ -55,14 +55,14 @@ impl Client {
 
     /// Sends a line and parses the reply as a number.
     pub fn number(&mut self, line: &str) -> Result<u64, String> {
-        let answer = self.says(line)?;
-        let number = answer.strip_prefix("ok ").and_then(|n| n.parse().ok());
-        number.ok_or_else(|| format!("{line}: {answer:?}"))
+        let response = self.says(line)?;
+        let number = response.strip_prefix("ok ").and_then(|n| n.parse().ok());
+        number.ok_or_else(|| format!("{line}: {response:?}"))
     }
 
     pub fn report(&mut self) -> Result<Report, String> {
-        let answer = self.says("report")?;
-        let numbers: Vec<u64> = answer
+        let response = self.says("report")?;
+        let numbers: Vec<u64> = response
             .split(' ')
             .skip(1)
             .filter_map(|n| n.parse().ok())
@@ -74,7 +74,7 @@ impl Client {
                 records,
                 twice,
             }),
-            _ => Err(format!("report: {answer:?}")),
+            _ => Err(format!("report: {response:?}")),
         }
     }
 

@@ -175,11 +175,11 @@ impl Driver {
         let mut last = None;
         while let Some(effect) = self.coordinator.poll() {
             match effect {
-                Effect::Answer { answer, .. } => {
-                    let answer: Box<dyn Any> = answer;
-                    last = answer.downcast().ok().map(|answer| *answer);
+                Effect::Respond { response, .. } => {
+                    let response: Box<dyn Any> = response;
+                    last = response.downcast().ok().map(|response| *response);
                 }
-                Effect::Load { .. } | Effect::LargeAnswer { .. } => {}
+                Effect::Load { .. } | Effect::LargeResponse { .. } => {}
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),

@@ -69,13 +69,13 @@ impl Ours {
         log.is_some_and(|log| log.log_start() > log.first_segment_base())
     }
 
-    pub fn answer(
+    pub fn execute(
         &mut self,
         command: &str,
         batches: Option<Vec<ValidBatch>>,
     ) -> Result<String, String> {
         let (name, rest) = command.split_once(' ').unwrap_or((command, ""));
-        let answer = match name {
+        let result = match name {
             "open" => self.open(rest)?,
             "append" => self.append(rest, batches.unwrap_or_default())?,
             "roll" => {
@@ -126,7 +126,7 @@ impl Ours {
             "end" => self.end_of_epoch(number(rest)? as i32)?,
             _ => return Err(format!("unknown command {name}")),
         };
-        Ok(answer)
+        Ok(result)
     }
 
     fn open(&mut self, rest: &str) -> Result<String, String> {
@@ -187,9 +187,9 @@ impl Ours {
         };
         match appended {
             Ok(appended) => {
-                let answer = format!("{} {}", appended.first, appended.last);
+                let result = format!("{} {}", appended.first, appended.last);
                 self.run(appended.rolled)?;
-                Ok(answer)
+                Ok(result)
             }
             Err(AppendError::Refused(code, _)) => Ok(format!("refused {}", code.name())),
             Err(AppendError::Fault(cause)) => Err(fault(cause)),

@@ -154,8 +154,8 @@ impl Scenes {
         let mut wire = self.connect("busy")?;
         let mut told = Vec::new();
         for _ in 0..6 {
-            let answer = wire.ask(8, &MetadataRequest::default())?;
-            told.push(i64::from(answer.throttle_time_ms));
+            let response = wire.ask(8, &MetadataRequest::default())?;
+            told.push(i64::from(response.throttle_time_ms));
         }
         // Milena's throttle time covers only earlier requests, whereas Apache Kafka's includes the current one.
         told.remove(0);
@@ -196,8 +196,8 @@ impl Scenes {
         thread::sleep(APPLIED);
         let closed_after = |_| {
             let begun = Instant::now();
-            let answer = self.connect("setup")?.ask(8, &MetadataRequest::default());
-            Ok(answer.map_or(begun.elapsed().as_millis() as i64, |_| 0))
+            let response = self.connect("setup")?.ask(8, &MetadataRequest::default());
+            Ok(response.map_or(begun.elapsed().as_millis() as i64, |_| 0))
         };
         let closed_after: Result<Vec<i64>, String> = (0..14).map(closed_after).collect();
         Ok(measured("when connections end", vec![], closed_after?))
@@ -239,10 +239,10 @@ fn set(
         entries: vec![entry],
         validate_only: false,
     };
-    let answer = setup.ask(1, &request)?;
-    match answer.entries[0].error_code {
+    let response = setup.ask(1, &request)?;
+    match response.entries[0].error_code {
         0 => Ok(()),
-        _ => Err(format!("{answer:?}")),
+        _ => Err(format!("{response:?}")),
     }
 }
 
@@ -270,10 +270,10 @@ fn produce(wire: &mut Wire, bytes: usize) -> Result<i64, String> {
         topic_data: vec![topic],
         ..ProduceRequest::default()
     };
-    let answer = wire.ask(9, &request)?;
-    match answer.responses[0].partition_responses[0].error_code {
-        0 => Ok(i64::from(answer.throttle_time_ms)),
-        _ => Err(format!("{answer:?}")),
+    let response = wire.ask(9, &request)?;
+    match response.responses[0].partition_responses[0].error_code {
+        0 => Ok(i64::from(response.throttle_time_ms)),
+        _ => Err(format!("{response:?}")),
     }
 }
 
@@ -298,11 +298,11 @@ fn fetch(wire: &mut Wire) -> Result<(i64, i64), String> {
         topics: vec![topic],
         ..FetchRequest::default()
     };
-    let answer = wire.ask(11, &request)?;
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let response = wire.ask(11, &request)?;
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let records = partitions.filter_map(|partition| partition.records.as_ref());
     let bytes = records.map(|records| records.len() as i64).sum();
-    Ok((i64::from(answer.throttle_time_ms), bytes))
+    Ok((i64::from(response.throttle_time_ms), bytes))
 }
 
 /// These functions return the error code and the throttle time.
@@ -323,8 +323,8 @@ fn create(
         timeout_ms: TIMEOUT_MS,
         ..CreateTopicsRequest::default()
     };
-    let answer = wire.ask(version, &request)?;
-    Ok((answer.topics[0].error_code, answer.throttle_time_ms))
+    let response = wire.ask(version, &request)?;
+    Ok((response.topics[0].error_code, response.throttle_time_ms))
 }
 
 fn grow(
@@ -343,8 +343,8 @@ fn grow(
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let answer = wire.ask(version, &request)?;
-    Ok((answer.results[0].error_code, answer.throttle_time_ms))
+    let response = wire.ask(version, &request)?;
+    Ok((response.results[0].error_code, response.throttle_time_ms))
 }
 
 fn delete(wire: &mut Wire, name: &'static str, version: i16) -> Result<(i16, i32), String> {
@@ -353,6 +353,6 @@ fn delete(wire: &mut Wire, name: &'static str, version: i16) -> Result<(i16, i32
         timeout_ms: TIMEOUT_MS,
         ..DeleteTopicsRequest::default()
     };
-    let answer = wire.ask(version, &request)?;
-    Ok((answer.responses[0].error_code, answer.throttle_time_ms))
+    let response = wire.ask(version, &request)?;
+    Ok((response.responses[0].error_code, response.throttle_time_ms))
 }

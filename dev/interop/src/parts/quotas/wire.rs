@@ -35,9 +35,9 @@ impl Wire {
         let mut length = [0; 4];
         let read = self.stream.read_exact(&mut length);
         read.map_err(|e| failed(&e))?;
-        let mut answer = vec![0; i32::from_be_bytes(length) as usize];
-        let read = self.stream.read_exact(&mut answer);
+        let mut body = vec![0; i32::from_be_bytes(length) as usize];
+        let read = self.stream.read_exact(&mut body);
         read.map_err(|e| failed(&e))?;
-        call::decode::<R>(Bytes::from(answer), version).map_err(|e| failed(&e))
+        call::decode::<R>(Bytes::from(body), version).map_err(|e| failed(&e))
     }
 }

@@ -38,7 +38,7 @@ impl By {
             By::Streams => {
                 let state = dir.join("streams").display().to_string();
                 let words = [bootstrap, "in", "copiers", "copier", &state];
-                java::start_answering("StreamsCopy", java::KAFKA, &words)
+                java::start_piped("StreamsCopy", java::KAFKA, &words)
             }
         }
     }

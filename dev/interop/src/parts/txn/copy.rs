@@ -98,7 +98,7 @@ impl Run {
     }
 
     fn java(&self, words: &[&str]) -> Result<Vec<String>, String> {
-        let child = java::start_answering("Transactions", java::KAFKA, words)?;
+        let child = java::start_piped("Transactions", java::KAFKA, words)?;
         let output = child.wait_with_output().map_err(|e| e.to_string())?;
         if !output.status.success() {
             return Err(format!("Transactions {words:?}: {}", output.status));

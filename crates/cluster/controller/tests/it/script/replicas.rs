@@ -2,7 +2,7 @@
 
 use milena_protocol::*;
 
-use super::{Script, Words, answer, error, ids, topic_partition};
+use super::{Script, Words, response_of, error, ids, topic_partition};
 
 impl Script {
     pub(super) fn assign_dir(&mut self, words: &Words) -> String {
@@ -25,7 +25,7 @@ impl Script {
             }],
         };
         let decision = self.harness.ask(request, 0);
-        let response: AssignReplicasToDirsResponse = answer(decision.clone());
+        let response: AssignReplicasToDirsResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, None)];
         for topic in response.directories.iter().flat_map(|d| &d.topics) {
             for partition in &topic.partitions {
@@ -59,7 +59,7 @@ impl Script {
             timeout_ms: 0,
         };
         let decision = self.harness.ask(request, 2);
-        let response: ElectLeadersResponse = answer(decision.clone());
+        let response: ElectLeadersResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, None)];
         for topic in &response.replica_election_results {
             for p in &topic.partition_result {
@@ -87,7 +87,7 @@ impl Script {
             ..AlterPartitionReassignmentsRequest::default()
         };
         let decision = self.harness.ask(request, 1);
-        let response: AlterPartitionReassignmentsResponse = answer(decision.clone());
+        let response: AlterPartitionReassignmentsResponse = response_of(decision.clone());
         let p = &response.responses[0].partitions[0];
         self.decision_text(&[error(p.error_code, p.error_message.as_ref())], &decision)
     }
@@ -95,7 +95,7 @@ impl Script {
     pub(super) fn reassignments(&mut self) -> String {
         let request = ListPartitionReassignmentsRequest::default();
         let decision = self.harness.ask(request, 0);
-        let response: ListPartitionReassignmentsResponse = answer(decision.clone());
+        let response: ListPartitionReassignmentsResponse = response_of(decision.clone());
         let mut facts = Vec::new();
         for topic in &response.topics {
             for p in &topic.partitions {

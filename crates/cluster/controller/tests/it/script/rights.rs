@@ -3,7 +3,7 @@
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_protocol::*;
 
-use super::{Script, Words, answer, error};
+use super::{Script, Words, response_of, error};
 
 /// Parses a name, or a numeric code that may have no name.
 macro_rules! code {
@@ -29,7 +29,7 @@ impl Script {
         };
         let creations = text.split_whitespace().map(creation).collect();
         let decision = self.harness.ask(CreateAclsRequest { creations }, 3);
-        let response: CreateAclsResponse = answer(decision.clone());
+        let response: CreateAclsResponse = response_of(decision.clone());
         for (record, _) in &decision.records {
             if let MetadataRecord::AccessControlEntry(acl) = record {
                 let number = self.names.len();
@@ -57,7 +57,7 @@ impl Script {
         };
         let filters = vec![filter];
         let decision = self.harness.ask(DeleteAclsRequest { filters }, 3);
-        let response: DeleteAclsResponse = answer(decision.clone());
+        let response: DeleteAclsResponse = response_of(decision.clone());
         let result = &response.filter_results[0];
         let told = error(result.error_code, result.error_message.as_ref());
         let facts = [format!("{told}, {} matching", result.matching_acls.len())];
@@ -81,7 +81,7 @@ impl Script {
             max_lifetime_ms: words.number("life").unwrap_or(-1),
         };
         let decision = self.harness.ask(request, 3);
-        let made: CreateDelegationTokenResponse = answer(decision.clone());
+        let made: CreateDelegationTokenResponse = response_of(decision.clone());
         let mut fact = error(made.error_code, None);
         if made.error_code == 0 {
             let name = format!("@token{}", self.tokens.len());
@@ -107,7 +107,7 @@ impl Script {
             renew_period_ms: words.number("for").unwrap_or(-1),
         };
         let decision = self.harness.ask(request, 2);
-        let renewed: RenewDelegationTokenResponse = answer(decision.clone());
+        let renewed: RenewDelegationTokenResponse = response_of(decision.clone());
         let told = error(renewed.error_code, None);
         let fact = format!("{told} {}", renewed.expiry_timestamp_ms);
         self.decision_text(&[fact], &decision)
@@ -119,7 +119,7 @@ impl Script {
             expiry_time_period_ms: words.number("for").unwrap_or(-1),
         };
         let decision = self.harness.ask(request, 2);
-        let expired: ExpireDelegationTokenResponse = answer(decision.clone());
+        let expired: ExpireDelegationTokenResponse = response_of(decision.clone());
         let told = error(expired.error_code, None);
         let fact = format!("{told} {}", expired.expiry_timestamp_ms);
         self.decision_text(&[fact], &decision)

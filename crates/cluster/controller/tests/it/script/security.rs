@@ -2,7 +2,7 @@
 
 use milena_protocol::*;
 
-use super::{Script, answer, error};
+use super::{Script, response_of, error};
 
 impl Script {
     /// Entries `entity,… : key=value,…`, separated by semicolons. An entity is `type=name`, or `type` for the default.
@@ -46,7 +46,7 @@ impl Script {
             validate_only,
         };
         let decision = self.harness.ask(request, 1);
-        let response: AlterClientQuotasResponse = answer(decision.clone());
+        let response: AlterClientQuotasResponse = response_of(decision.clone());
         let line = |entry: &alter_client_quotas_response::EntryData| {
             let parts = entry.entity.iter();
             let parts = parts.map(|p| {
@@ -84,7 +84,7 @@ impl Script {
             }
         }
         let decision = self.harness.ask(request, 0);
-        let response: AlterUserScramCredentialsResponse = answer(decision.clone());
+        let response: AlterUserScramCredentialsResponse = response_of(decision.clone());
         let line =
             |result: &alter_user_scram_credentials_response::AlterUserScramCredentialsResult| {
                 let error = error(result.error_code, result.error_message.as_ref());

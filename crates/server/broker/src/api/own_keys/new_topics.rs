@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
 use milena_config::{OwnKey, Owner};
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_metadata::ConfigResource;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::create_topics_response::CreatableTopicResult;
@@ -66,12 +66,12 @@ pub(in crate::api) fn take_from_new_topics(
     });
     let mut amends = Amends::default();
     if !refused.is_empty() {
-        amends.add(|answer: &mut CreateTopicsResponse| answer.topics.extend(refused));
+        amends.add(|response: &mut CreateTopicsResponse| response.topics.extend(refused));
     }
     if !taken.is_empty() && !request.validate_only {
         let (view, caller) = (broker.view.clone(), caller.clone());
-        amends.add_with(move |answer: &mut CreateTopicsResponse, out| {
-            store(&view, &caller, answer, taken, out);
+        amends.add_with(move |response: &mut CreateTopicsResponse, out| {
+            store(&view, &caller, response, taken, out);
         });
     }
     amends
@@ -111,12 +111,12 @@ fn check(
 fn store(
     view: &View,
     caller: &Caller,
-    answer: &CreateTopicsResponse,
+    response: &CreateTopicsResponse,
     mut taken: Taken,
     out: &mut Outbox,
 ) {
     let mut configs = Vec::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let ours = taken.remove(&topic.name).unwrap_or_default();
         if topic.error_code != ErrorCode::None.code() || topic.topic_id == Uuid::ZERO {
             continue;
@@ -152,9 +152,9 @@ fn store(
 struct Stored;
 
 impl Then for Stored {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
-        let answer = IncrementalAlterConfigsResponse::try_from(answer).unwrap_or_default();
-        for told in answer.responses.iter().filter(|told| told.error_code != 0) {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
+        for told in response.responses.iter().filter(|told| told.error_code != 0) {
             let why = told.error_message.as_deref().unwrap_or_default();
             let code = told.error_code;
             warn!("failed to store the configs of a new topic (error {code}): {why}");

@@ -9,7 +9,7 @@ use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::survey::next_record::{Lookup, NextRecord, Read};
 use crate::survey::{Named, Position, Survey};
@@ -110,7 +110,7 @@ impl Calls {
     }
 
     /// Adds a response to the survey. The next survey retries the partitions with errors.
-    pub fn answered(&mut self, response: PeerAnswer, survey: &mut Survey, now: Now) {
+    pub fn on_response(&mut self, response: PeerResponse, survey: &mut Survey, now: Now) {
         match self.by_tag.remove(&response.tag) {
             None => {}
             Some(Call::Ends) => {
@@ -184,7 +184,7 @@ fn fetch(starts: BTreeMap<Named, i64>, lookup: Lookup) -> FetchRequest {
     }
 }
 
-fn offsets(response: PeerAnswer) -> Vec<(Named, i64)> {
+fn offsets(response: PeerResponse) -> Vec<(Named, i64)> {
     let mut offsets = Vec::new();
     for topic in response
         .decode::<ListOffsetsRequest>()
@@ -197,7 +197,7 @@ fn offsets(response: PeerAnswer) -> Vec<(Named, i64)> {
     offsets
 }
 
-fn fetched(response: PeerAnswer) -> Vec<(Named, PartitionData)> {
+fn fetched(response: PeerResponse) -> Vec<(Named, PartitionData)> {
     let mut fetched = Vec::new();
     for topic in response
         .decode::<FetchRequest>()

@@ -19,7 +19,7 @@ use milena_txn::{State, Transactions};
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::mailbox::Mailbox;
-use crate::events::peers::PeerAnswer;
+use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::events::survey::{SeenGroups, SurveyEvent};
 use crate::survey::load::{LoadHistory, SAMPLE_INTERVAL};
@@ -248,9 +248,9 @@ impl Surveyor {
         self.last = Some(survey);
     }
 
-    fn answered(&mut self, answer: PeerAnswer, now: Now, out: &mut Outbox) {
+    fn on_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
         if let Some(begun) = &mut self.begun {
-            self.calls.answered(answer, &mut begun.survey, now);
+            self.calls.on_response(response, &mut begun.survey, now);
         }
         self.go_on(now, out);
     }
@@ -301,7 +301,7 @@ impl Mailbox for Surveyor {
                 }
             }
             SurveyEvent::Transactions(shards) => self.open_since = open_since(&shards),
-            SurveyEvent::Answered(answer) => self.answered(answer, now, out),
+            SurveyEvent::Response(response) => self.on_response(response, now, out),
             SurveyEvent::Stop => self.stopped = true,
         }
     }

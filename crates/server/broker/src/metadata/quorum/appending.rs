@@ -57,8 +57,8 @@ impl Quorum {
         let until = self.raft.log().end_offset();
         self.controller.batch_end(until);
         self.tell_later(changes, until);
-        if let (Some(ask), Some(answer)) = (ask, decision.answer) {
-            let parked = Parked { ask, answer };
+        if let (Some(ask), Some(response)) = (ask, decision.response) {
+            let parked = Parked { ask, response };
             self.parked.entry(until).or_default().push(parked);
             self.release(out);
         }

@@ -34,8 +34,8 @@ impl Mailbox for CatchUp {
         match event {
             CatchUpEvent::Assigned(all) => self.copier.follow_all(all, now, out),
             CatchUpEvent::Reconfigured => self.copier.reconfigured(now, out),
-            CatchUpEvent::Answered(answer) => {
-                let caught_up = self.copier.answered(answer, now, out);
+            CatchUpEvent::Response(response) => {
+                let caught_up = self.copier.on_response(response, now, out);
                 if !caught_up.is_empty() {
                     out.post(FollowersEvent::CaughtUp(caught_up));
                 }

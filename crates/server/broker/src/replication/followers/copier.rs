@@ -8,13 +8,13 @@ use milena_coordinator::Owner;
 use milena_protocol::{FetchRequest, ListOffsetsRequest};
 use milena_replica::fetcher::{Fetcher, LeaderOffset, LogState, NextRequest};
 
-use super::answers::{on_fetched, on_offsets};
+use super::responses::{on_fetched, on_offsets};
 use super::remote_start::{RemoteStarts, StartRequest};
 use super::requests::{fetch_request, offsets_request};
 use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use crate::broker::Broker;
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
@@ -250,24 +250,24 @@ impl Copier {
 
     /// Applies a leader's response. Returns and removes the out-of-sync replicas that have reached the leader's high
     /// watermark.
-    pub fn answered(
+    pub fn on_response(
         &mut self,
-        answer: PeerAnswer,
+        response: PeerResponse,
         now: Now,
         out: &mut Outbox,
     ) -> Vec<(TopicIdPartition, Epoch)> {
         if let Some((&place, seat)) = self
             .seats
             .iter_mut()
-            .find(|(_, seat)| seat.starts.awaits(answer.tag))
+            .find(|(_, seat)| seat.starts.awaits(response.tag))
         {
-            seat.starts.on_response(answer);
+            seat.starts.on_response(response);
             self.pump_one(place, now, out);
             return Vec::new();
         }
         let is_asked = |seat: &Seat| {
             let asked = seat.asked.as_ref();
-            asked.is_some_and(|(tag, _)| *tag == answer.tag)
+            asked.is_some_and(|(tag, _)| *tag == response.tag)
         };
         let Some((place, seat)) = self.seats.iter_mut().find(|(_, seat)| is_asked(seat)) else {
             return Vec::new();
@@ -277,18 +277,18 @@ impl Copier {
         let mut caught_up = Vec::new();
         match asked {
             RequestInFlight::Fetch => {
-                let answer = answer.decode::<FetchRequest>();
+                let response = response.decode::<FetchRequest>();
                 let reached = |id, epoch| {
                     if self.role == Role::CatchUp {
                         caught_up.push((id, epoch));
                     }
                 };
                 let (fetcher, retry) = (&mut seat.fetcher, &mut seat.retry);
-                on_fetched(&self.broker, fetcher, retry, answer, now, out, reached);
+                on_fetched(&self.broker, fetcher, retry, response, now, out, reached);
             }
             RequestInFlight::Offsets(asked) => {
-                let answer = answer.decode::<ListOffsetsRequest>();
-                on_offsets(&self.broker, &mut seat.fetcher, &asked, answer, now, out);
+                let response = response.decode::<ListOffsetsRequest>();
+                on_offsets(&self.broker, &mut seat.fetcher, &asked, response, now, out);
             }
         }
         for (id, _) in &caught_up {

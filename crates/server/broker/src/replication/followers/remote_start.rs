@@ -22,9 +22,9 @@ use milena_protocol::{ListOffsetsRequest, OffsetForLeaderEpochRequest, Str};
 use milena_replica::fetcher::{ActionOutcome, FetchPosition, Fetcher};
 use tracing::info;
 
-use super::answers::settle;
+use super::responses::settle;
 use crate::broker::Broker;
-use crate::events::peers::PeerAnswer;
+use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::remote::pieces::Unreadable;
@@ -211,7 +211,7 @@ impl RemoteStarts {
     }
 
     /// Applies the response to the request in flight.
-    pub fn on_response(&mut self, response: PeerAnswer) {
+    pub fn on_response(&mut self, response: PeerResponse) {
         let mut found = BTreeMap::new();
         let mut add = |topic: &Str, partition, code, offset: i64, epoch: i32| {
             if code == ErrorCode::None.code() && offset >= 0 && epoch >= 0 {

@@ -25,21 +25,21 @@ impl CatchUp {
 }
 
 fn route(event: FollowersEvent, count: usize, to: Deliver<'_, FollowersEvent>) {
-    use FollowersEvent::{Answered, Assigned, CaughtUp, Reconfigured, Stop};
+    use FollowersEvent::{Response, Assigned, CaughtUp, Reconfigured, Stop};
     match event {
         Assigned(all) => split(all, |following| following.id, Assigned, count, to),
         CaughtUp(all) => split(all, |(id, _)| *id, CaughtUp, count, to),
-        Answered(answer) => to(shard_of_tag(answer.tag, count), Answered(answer)),
+        Response(response) => to(shard_of_tag(response.tag, count), Response(response)),
         Reconfigured => broadcast(count, to, || Reconfigured),
         Stop => broadcast(count, to, || Stop),
     }
 }
 
 fn route_catch_up(event: CatchUpEvent, count: usize, to: Deliver<'_, CatchUpEvent>) {
-    use CatchUpEvent::{Answered, Assigned, Reconfigured, Stop};
+    use CatchUpEvent::{Response, Assigned, Reconfigured, Stop};
     match event {
         Assigned(all) => split(all, |(id, _)| *id, Assigned, count, to),
-        Answered(answer) => to(shard_of_tag(answer.tag, count), Answered(answer)),
+        Response(response) => to(shard_of_tag(response.tag, count), Response(response)),
         Reconfigured => broadcast(count, to, || Reconfigured),
         Stop => broadcast(count, to, || Stop),
     }

@@ -186,9 +186,9 @@ impl DeadLetterWrite {
             ..ProduceRequest::default()
         };
         let deadline = now.mono + 2 * REPLICATION_TIMEOUT;
-        let then = move |answer: Result<ProduceResponse, _>, out: &mut Outbox| {
-            let code = answer.map_or(ErrorCode::NetworkException, |answer| {
-                let mut partitions = answer.responses.iter().flat_map(|t| &t.partition_responses);
+        let then = move |response: Result<ProduceResponse, _>, out: &mut Outbox| {
+            let code = response.map_or(ErrorCode::NetworkException, |response| {
+                let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
                 let code = partitions.next().map(|partition| partition.error_code);
                 let code = code.and_then(ErrorCode::from_code);
                 code.unwrap_or(ErrorCode::UnknownServerError)

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_base::{BrokerId, Epoch, Instant, Now, Uuid};
-use milena_controller::ControllerAnswer;
+use milena_controller::ControllerResponse;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_tiered::catalog::snapshot::{self, Origin};
 use milena_tiered::catalog::{Shard, TOPIC};
@@ -43,8 +43,8 @@ impl State {
 struct Refusal(Mutex<Option<String>>);
 
 impl Then for Refusal {
-    fn answered(self: Arc<Self>, answer: ControllerAnswer, _: &mut Outbox) {
-        if let ControllerAnswer::CreateTopics(body) = answer {
+    fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
+        if let ControllerResponse::CreateTopics(body) = response {
             let message = body.topics.first().and_then(|t| t.error_message.as_deref());
             *self.0.lock().expect("no panic while held") = message.map(str::to_owned);
         }

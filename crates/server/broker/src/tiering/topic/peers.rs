@@ -14,7 +14,7 @@ use milena_records::ValidBatch;
 use milena_tiered::catalog::TOPIC;
 
 use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerAnswer, PeerCall};
+use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 
 const REPLICATION_TIMEOUT_MS: i32 = 15_000;
@@ -133,10 +133,10 @@ impl MetadataTopic {
         ));
     }
 
-    pub fn on_answer(&mut self, answer: PeerAnswer, now: Instant) {
-        match self.calls.remove(&answer.tag) {
+    pub fn on_response(&mut self, response: PeerResponse, now: Instant) {
+        match self.calls.remove(&response.tag) {
             Some(Call::Produce(index, jobs)) => {
-                let topics = answer
+                let topics = response
                     .decode::<ProduceRequest>()
                     .unwrap_or_default()
                     .responses;
@@ -145,7 +145,7 @@ impl MetadataTopic {
                 self.on_written(index, jobs, result.map(drop));
             }
             Some(Call::Lookup(queries)) => {
-                let topics = answer
+                let topics = response
                     .decode::<ListOffsetsRequest>()
                     .unwrap_or_default()
                     .topics;
@@ -161,7 +161,7 @@ impl MetadataTopic {
             }
             Some(Call::Fetch(leader, queries)) => {
                 self.fetching.remove(&leader);
-                let topics = answer
+                let topics = response
                     .decode::<FetchRequest>()
                     .unwrap_or_default()
                     .responses;

@@ -64,11 +64,11 @@ impl Moves {
         now: Now,
         out: &mut Outbox,
     ) {
-        let answer = for_each(request, |name, path| {
+        let response = for_each(request, |name, path| {
             let moved = self.move_to(name, path, now, out);
             moved.err().unwrap_or(ErrorCode::None)
         });
-        out.reply(caller.to, &answer);
+        out.reply(caller.to, &response);
     }
 
     fn move_to(

@@ -196,7 +196,7 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
     node.lone.pass(1000);
     let response = node
         .lone
-        .answered::<FetchRequest>(on, parked, FETCH_BY_NAME);
+        .response::<FetchRequest>(on, parked, FETCH_BY_NAME);
     let partition = &response.unwrap().responses[0].partitions[0];
     assert_eq!(partition.error_code, TopicAuthorizationFailed.code());
     assert!(partition.records.as_ref().is_none_or(Records::is_empty));

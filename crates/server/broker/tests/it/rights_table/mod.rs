@@ -141,8 +141,8 @@ impl<N: Node> Table<'_, N> {
         let mut told: BTreeMap<Who, String> = BTreeMap::new();
         let mut refusals: BTreeMap<String, Option<Json>> = BTreeMap::new();
         for (number, who) in people::everybody().enumerate() {
-            let answer = ask(self, &who.name(), number);
-            let json = Json::of(&answer, version).expect("it was decoded");
+            let response = ask(self, &who.name(), number);
+            let json = Json::of(&response, version).expect("it was decoded");
             let verdict = verdict(&json);
             let kept = refusals.entry(verdict.clone());
             kept.or_insert_with(|| refusal_in(&json).map(comparable));
@@ -173,9 +173,9 @@ impl<N: Node> Table<'_, N> {
 }
 
 /// Summarizes a response: its rejections, its entry counts, and its authorized operations.
-fn verdict(answer: &Json) -> String {
+fn verdict(response: &Json) -> String {
     let mut found = Vec::new();
-    look(answer, "", &mut found);
+    look(response, "", &mut found);
     found.dedup();
     if found.is_empty() {
         "allowed".into()

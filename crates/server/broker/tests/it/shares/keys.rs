@@ -77,8 +77,8 @@ fn a_group_may_forbid_to_renew_locks() {
         let mut request = member.request(&[(0, 0, RENEW)], 0);
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (0, 0, 0);
         request.is_renew_ack = true;
-        let answer = Member::answer(&lone.ask(member.on, 2, &request));
-        assert_eq!(answer.acknowledge_error_code == 0, is_renewed);
+        let response = Member::partition_data(&lone.ask(member.on, 2, &request));
+        assert_eq!(response.acknowledge_error_code == 0, is_renewed);
     }
 }
 
@@ -196,10 +196,10 @@ fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
     create_at(&mut lone, "t", 1, &[1]);
     create_at(&mut lone, STATES, 1, &[1, OTHER]);
     let topic = lone.parts.broker.view.topic_id("t").expect("it is there");
-    let (answer, took) = timed(&mut lone, 0, &initialization(topic));
+    let (response, took) = timed(&mut lone, 0, &initialization(topic));
     let given_up = ErrorCode::CoordinatorNotAvailable.code();
     assert_eq!(
-        (answer.results[0].partitions[0].error_code, took),
+        (response.results[0].partitions[0].error_code, took),
         (given_up, 1500)
     );
 }

@@ -156,8 +156,8 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
     });
     let waits = lone.send(member.on, 1, &request);
     produce(&mut lone, "t", 1);
-    let response = lone.answered::<ShareFetchRequest>(member.on, waits, 1);
-    assert_eq!(got(&Member::answer(&response.unwrap())), [(0, 0, 1)]);
+    let response = lone.response::<ShareFetchRequest>(member.on, waits, 1);
+    assert_eq!(got(&Member::partition_data(&response.unwrap())), [(0, 0, 1)]);
 
     let hosted = lone
         .parts

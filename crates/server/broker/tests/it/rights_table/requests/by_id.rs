@@ -28,11 +28,11 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
         let id = table.until(|table| {
             Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != gone)
         });
-        let answer = table.as_user(name, 6, &deletion(id));
-        if answer.responses[0].error_code == 0 {
+        let response = table.as_user(name, 6, &deletion(id));
+        if response.responses[0].error_code == 0 {
             gone = id;
         }
-        answer
+        response
     });
 }
 

@@ -64,9 +64,9 @@ fn consumer_group<N: Node>(table: &mut Table<'_, N>) {
     let mut heartbeat = joining(group());
     heartbeat.subscribed_topic_names = Some(vec![TOPIC.into()]);
     table.until(|table| {
-        let answer = table.as_root(1, &heartbeat);
-        heartbeat.member_epoch = answer.member_epoch;
-        answer.assignment?.topic_partitions.pop()
+        let response = table.as_root(1, &heartbeat);
+        heartbeat.member_epoch = response.member_epoch;
+        response.assignment?.topic_partitions.pop()
     });
     let request = ask!(ConsumerGroupDescribeRequest {
         group_ids: vec![group()]
@@ -86,9 +86,9 @@ fn share_group<N: Node>(table: &mut Table<'_, N>) {
         subscribed_topic_names: Some(vec![TOPIC.into()]),
     });
     table.until(|table| {
-        let answer = table.as_root(1, &heartbeat);
-        heartbeat.member_epoch = answer.member_epoch;
-        answer.assignment?.topic_partitions.pop()
+        let response = table.as_root(1, &heartbeat);
+        heartbeat.member_epoch = response.member_epoch;
+        response.assignment?.topic_partitions.pop()
     });
     let request = ask!(ShareGroupDescribeRequest {
         group_ids: vec![group()]
@@ -176,7 +176,7 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
         session_epoch: 0,
         topics: vec![topic],
     });
-    let code = |answer: FetchResponse| answer.responses[0].partitions[0].error_code;
+    let code = |response: FetchResponse| response.responses[0].partitions[0].error_code;
     let mut alone = opening.clone();
     alone.session_epoch = -1;
     table.until(|table| (code(table.as_user("everybody", 11, &alone)) == 0).then_some(()));

@@ -73,13 +73,13 @@ pub fn examples() -> Vec<Vec<u8>> {
         ..SaslHandshakeResponse::default()
     };
     let says = |message: &'static [u8]| {
-        let answer = SaslAuthenticateResponse {
+        let response = SaslAuthenticateResponse {
             auth_bytes: message.into(),
             session_lifetime_ms: 60_000,
             ..SaslAuthenticateResponse::default()
         };
         // Its header has no tagged fields either.
-        [b"\0", &body(&answer, 2)[..]].concat()
+        [b"\0", &body(&response, 2)[..]].concat()
     };
     let [versions, old] = [body(&versions, 4), body(&old, 0)];
     let handshake = body(&handshake, 1);
@@ -91,9 +91,9 @@ pub fn examples() -> Vec<Vec<u8>> {
         (0, vec![&old, &versions, &handshake, &scram]),
         (1, vec![&versions, &handshake, &kerberos]),
     ]
-    .map(|(mechanism, answers)| {
-        let answers: Vec<&[u8]> = answers.into_iter().map(Vec::as_slice).collect();
-        [&[mechanism], &answers.join(NEXT)[..]].concat()
+    .map(|(mechanism, responses)| {
+        let responses: Vec<&[u8]> = responses.into_iter().map(Vec::as_slice).collect();
+        [&[mechanism], &responses.join(NEXT)[..]].concat()
     })
     .to_vec()
 }
@@ -104,7 +104,7 @@ fn body<M: Message>(message: &M, version: i16) -> Vec<u8> {
 }
 
 pub fn hear(input: &[u8]) {
-    let Some((mechanism, mut answers)) = input.split_first() else {
+    let Some((mechanism, mut responses)) = input.split_first() else {
         return;
     };
     let logins = logins();
@@ -125,12 +125,12 @@ pub fn hear(input: &[u8]) {
         while let Some(frame) = link.poll_transmit() {
             nonce = nonce_in(&frame);
         }
-        let end = answers.windows(2).position(|bytes| bytes == NEXT);
-        let answer = with_nonce(&answers[..end.unwrap_or(answers.len())], &nonce);
+        let end = responses.windows(2).position(|bytes| bytes == NEXT);
+        let response = with_nonce(&responses[..end.unwrap_or(responses.len())], &nonce);
         let frame = link.buffer();
-        frame.extend_from_slice(&(answer.len() as u32 + 4).to_be_bytes());
+        frame.extend_from_slice(&(response.len() as u32 + 4).to_be_bytes());
         frame.extend_from_slice(&correlation_id.to_be_bytes());
-        frame.extend_from_slice(&answer);
+        frame.extend_from_slice(&response);
         link.received(now);
         while let Some(next) = link.poll(now) {
             match next {
@@ -141,7 +141,7 @@ pub fn hear(input: &[u8]) {
             }
         }
         let Some(end) = end else { return };
-        answers = &answers[end + NEXT.len()..];
+        responses = &responses[end + NEXT.len()..];
     }
 }
 

@@ -8,7 +8,7 @@ use milena_protocol::{
 
 use super::Raft;
 use crate::log::Fault;
-use crate::message::{Effect, METADATA_TOPIC, Peer, RaftResponse, Unanswered};
+use crate::message::{Effect, METADATA_TOPIC, Peer, RaftResponse, CallError};
 use crate::role::Role;
 
 /// The leader and epoch fields of a response.
@@ -53,7 +53,7 @@ impl Raft {
     pub(super) fn on_response(
         &mut self,
         correlation: u64,
-        result: Result<RaftResponse, Unanswered>,
+        result: Result<RaftResponse, CallError>,
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(), Fault> {
@@ -83,16 +83,16 @@ impl Raft {
                 self.on_api_versions(from, &response, now, out)?
             }
             Ok(RaftResponse::AddRaftVoter(response)) => {
-                self.on_change_answered(response.error_code, ErrorCode::DuplicateVoter, now)
+                self.on_change_response(response.error_code, ErrorCode::DuplicateVoter, now)
             }
             Ok(RaftResponse::RemoveRaftVoter(response)) => {
-                self.on_change_answered(response.error_code, ErrorCode::VoterNotFound, now)
+                self.on_change_response(response.error_code, ErrorCode::VoterNotFound, now)
             }
             Ok(RaftResponse::UpdateRaftVoter(response)) => self.on_updated(&response, now, out)?,
             Err(why) => {
-                self.on_vote_unanswered(from, why);
-                self.on_leader_unanswered(from, why, now);
-                self.on_new_voter_unanswered(from, out);
+                self.on_vote_failed(from, why);
+                self.on_leader_call_failed(from, why, now);
+                self.on_new_voter_unreachable(from, out);
                 self.on_endpoint_checked(from, false, now, out)?;
                 true
             }

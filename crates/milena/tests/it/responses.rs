@@ -50,10 +50,10 @@ fn a_client_finds_what_it_created_with_its_next_request() {
             timeout_ms: 30_000,
             ..DeleteTopicsRequest::default()
         };
-        let Some(answer) = wire.try_call(&delete, 6) else {
+        let Some(response) = wire.try_call(&delete, 6) else {
             panic!("{topic}: {}", home.log())
         };
-        assert_eq!(answer.responses[0].error_code, 0);
+        assert_eq!(response.responses[0].error_code, 0);
         let gone = ErrorCode::UnknownTopicOrPartition.code();
         assert_eq!(wire.list_offset(&topic, 0, -1).0, gone, "{topic}");
     }
@@ -65,21 +65,21 @@ fn what_is_off_says_so() {
     let node = Home::new().start();
     let mut wire = Wire::connect(&node.address);
     let off = ErrorCode::SecurityDisabled.code();
-    let answer = wire.call(&DescribeAclsRequest::default(), 3);
-    assert_eq!((answer.error_code, answer.resources.len()), (off, 0));
+    let response = wire.call(&DescribeAclsRequest::default(), 3);
+    assert_eq!((response.error_code, response.resources.len()), (off, 0));
     let creations = vec![AclCreation::default(); 2];
-    let answer = wire.call(&CreateAclsRequest { creations }, 3);
-    let codes: Vec<i16> = answer.results.iter().map(|r| r.error_code).collect();
+    let response = wire.call(&CreateAclsRequest { creations }, 3);
+    let codes: Vec<i16> = response.results.iter().map(|r| r.error_code).collect();
     assert_eq!(codes, [off, off]);
     let filters = vec![DeleteAclsFilter::default()];
-    let answer = wire.call(&DeleteAclsRequest { filters }, 3);
-    assert_eq!(answer.filter_results[0].error_code, off);
+    let response = wire.call(&DeleteAclsRequest { filters }, 3);
+    assert_eq!(response.filter_results[0].error_code, off);
 
     let state = ErrorCode::IllegalSaslState.code();
-    let answer = wire.call(&SaslHandshakeRequest::default(), 1);
-    assert_eq!(answer.error_code, state);
-    let answer = wire.call(&SaslAuthenticateRequest::default(), 2);
-    assert_eq!(answer.error_code, state);
+    let response = wire.call(&SaslHandshakeRequest::default(), 1);
+    assert_eq!(response.error_code, state);
+    let response = wire.call(&SaslAuthenticateRequest::default(), 2);
+    assert_eq!(response.error_code, state);
 
     let codes = [
         wire.call(&CreateDelegationTokenRequest::default(), 3)

@@ -9,7 +9,7 @@ use milena_protocol::{FetchResponse, ListOffsetsResponse, Records, Str};
 use milena_records::check_replicated;
 use milena_replica::fetcher::{
     ActionOutcome, FetchPosition, Fetcher, FollowerAction, LeaderOffset, OutOfRangeAction,
-    PartitionAnswer, RequestOutcome,
+    PartitionResult, RequestOutcome,
 };
 use milena_replica::{AppendRefused, Divergence, Truncation};
 use tracing::{info, warn};
@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::remote_start::skips_uploaded;
 use super::retry::EarlyRetry;
 use crate::broker::Broker;
-use crate::events::peers::Unanswered;
+use crate::events::peers::CallError;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::Chore;
 use crate::partitions::Partitions;
@@ -30,12 +30,12 @@ pub(super) fn on_fetched(
     broker: &Broker,
     fetcher: &mut Fetcher,
     retry: &mut EarlyRetry,
-    answer: Result<FetchResponse, Unanswered>,
+    result: Result<FetchResponse, CallError>,
     now: Now,
     out: &mut Outbox,
     mut reached: impl FnMut(TopicIdPartition, Epoch),
 ) {
-    let response = match answer {
+    let response = match result {
         Ok(response) => response,
         Err(_) => return fetcher.fetched(RequestOutcome::Lost, now.mono),
     };
@@ -44,7 +44,7 @@ pub(super) fn on_fetched(
         return fetcher.fetched(RequestOutcome::Refused(error), now.mono);
     }
     let session_id = response.session_id;
-    fetcher.fetched(RequestOutcome::Answered { session_id }, now.mono);
+    fetcher.fetched(RequestOutcome::Responded { session_id }, now.mono);
     let mut lowered = Lowered::default();
     for topic in response.responses {
         for data in topic.partitions {
@@ -76,14 +76,14 @@ fn on_partition(
     lowered: &mut Lowered,
 ) -> Option<(Epoch, ActionOutcome)> {
     let diverges = data.diverging_epoch.end_offset >= 0;
-    let told = PartitionAnswer {
+    let told = PartitionResult {
         error: code(data.error_code),
         divergence: diverges.then_some(Divergence {
             epoch: Epoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         }),
     };
-    let verdict = fetcher.on_partition_answer(id, told, now.mono);
+    let verdict = fetcher.on_partition_result(id, told, now.mono);
     let hosted = broker.partitions.hosted(id)?;
     let begun = broker.partitions.begin_unless_silent(&hosted);
     let (leader_epoch, settled) = match verdict {
@@ -254,23 +254,23 @@ pub(super) fn on_offsets(
     broker: &Broker,
     fetcher: &mut Fetcher,
     asked: &[(TopicIdPartition, Epoch, LeaderOffset)],
-    answer: Result<ListOffsetsResponse, Unanswered>,
+    result: Result<ListOffsetsResponse, CallError>,
     now: Now,
     out: &mut Outbox,
 ) {
-    fetcher.offsets_answered(answer.is_ok(), now.mono);
-    let Ok(response) = answer else {
+    fetcher.on_offsets_done(result.is_ok(), now.mono);
+    let Ok(response) = result else {
         return;
     };
     let mut lowered = Lowered::default();
-    let mut answered = BTreeMap::new();
+    let mut offsets = BTreeMap::new();
     for topic in &response.topics {
         for data in &topic.partitions {
             let found = match code(data.error_code) {
                 ErrorCode::None => Ok(Offset(data.offset)),
                 code => Err(code),
             };
-            answered.insert((topic.name.clone(), data.partition_index), found);
+            offsets.insert((topic.name.clone(), data.partition_index), found);
         }
     }
     for (id, epoch, which) in asked {
@@ -279,8 +279,8 @@ pub(super) fn on_offsets(
         };
         let key = (Str::copy(&hosted.partition.name.topic), id.partition);
         let missing = Err(ErrorCode::UnknownTopicOrPartition);
-        let answer = answered.get(&key).copied().unwrap_or(missing);
-        let found = fetcher.on_leader_offset(*id, (*epoch, *which), answer, now.mono);
+        let result = offsets.get(&key).copied().unwrap_or(missing);
+        let found = fetcher.on_leader_offset(*id, (*epoch, *which), result, now.mono);
         let done = lowered.by(&hosted, || {
             restart(&broker.partitions, &hosted, found, now, out)
         });

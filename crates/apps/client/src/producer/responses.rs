@@ -10,7 +10,7 @@ use super::{Failed, Producer, TopicPartition, Written};
 use crate::Error;
 
 /// The response to a request.
-pub struct Answered {
+pub struct CompletedRequest {
     pub request: u64,
     pub result: Result<ProduceResponse, Error>,
 }
@@ -34,15 +34,15 @@ fn part_of<'a>(
 }
 
 impl Producer {
-    pub(super) fn on_answer(&mut self, answered: Answered) {
-        let id = answered.request;
+    pub(super) fn on_response(&mut self, completed: CompletedRequest) {
+        let id = completed.request;
         let Some(sent) = self.in_flight.remove(&id) else {
             return;
         };
         let partitions = sent.partitions;
         let waited = sent.since.elapsed();
         self.totals.latency_ms.record(waited.as_secs_f64() * 1000.0);
-        let response = match answered.result {
+        let response = match completed.result {
             Ok(response) => response,
             Err(error) => {
                 self.refresh_metadata = true;
@@ -53,7 +53,7 @@ impl Producer {
         };
         for tp in &partitions {
             match part_of(&response, tp, sent.topic_ids[&tp.0]) {
-                Some(part) => self.on_partition_answer(tp, id, part),
+                Some(part) => self.on_partition_response(tp, id, part),
                 None => {
                     let error = Error::refused(ErrorCode::UnknownServerError, None);
                     self.retry_or_fail(tp, id, error);
@@ -63,7 +63,7 @@ impl Producer {
     }
 
     /// Completes a request with acks=0, which has no response.
-    pub(super) fn unanswered(&mut self, id: u64) {
+    pub(super) fn complete_without_response(&mut self, id: u64) {
         let sent = self.in_flight.remove(&id);
         for tp in sent.map(|sent| sent.partitions).unwrap_or_default() {
             self.on_written(&tp, id, -1);
@@ -76,7 +76,7 @@ impl Producer {
         queue.iter().position(|batch| batch.request == Some(id))
     }
 
-    fn on_partition_answer(
+    fn on_partition_response(
         &mut self,
         tp: &TopicPartition,
         id: u64,
