@@ -35,8 +35,8 @@ const USAGE: &str = "USAGE: kafka-server-start [-daemon] [server.properties] [--
 
 /// Runs a server until it is stopped.
 pub fn start(args: Vec<OsString>) -> ExitCode {
-    let wanted = match parse(args) {
-        Ok(Some(wanted)) => wanted,
+    let arguments = match parse(args) {
+        Ok(Some(arguments)) => arguments,
         Ok(None) => {
             milena_tools::out(format_args!("{USAGE}\n{}\n", local::USAGE));
             return ExitCode::SUCCESS;
@@ -46,15 +46,15 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if let Some(nodes) = wanted.local.nodes {
-        return local::cluster::start(nodes, &wanted.local, &wanted.overrides);
+    if let Some(nodes) = arguments.local.nodes {
+        return local::cluster::start(nodes, &arguments.local, &arguments.overrides);
     }
     let log = Log::begin();
     warn_of_jmx();
     for ignored in settings::system_properties().ignored {
         warn!("{ignored}");
     }
-    match run(wanted, log) {
+    match run(arguments, log) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             // The error refers to Kafka's script name, so substitute the command that is installed here.
@@ -89,7 +89,7 @@ struct ServerArguments {
 }
 
 fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
-    let mut wanted = ServerArguments {
+    let mut arguments = ServerArguments {
         file: None,
         overrides: Vec::new(),
         local: local::Options::default(),
@@ -99,35 +99,35 @@ fn parse(args: Vec<OsString>) -> Result<Option<ServerArguments>, String> {
         let text = arg.to_string_lossy().into_owned();
         match text.as_str() {
             "--help" | "-h" => return Ok(None),
-            flag if wanted.local.accept(flag, &mut args)? => {}
+            flag if arguments.local.accept(flag, &mut args)? => {}
             "--override" => {
                 let value = args.next().ok_or("--override requires key=value")?;
-                wanted.overrides.push(value.to_string_lossy().into_owned());
+                arguments.overrides.push(value.to_string_lossy().into_owned());
             }
             flag if flag.starts_with("--override=") => {
-                wanted
+                arguments
                     .overrides
                     .push(flag["--override=".len()..].to_owned());
             }
-            "--schema-registry" => wanted.overrides.insert(0, DEFAULT_REGISTRY.into()),
+            "--schema-registry" => arguments.overrides.insert(0, DEFAULT_REGISTRY.into()),
             "" => return Err(EMPTY_NAME.into()),
             flag if flag.starts_with('-') => return Err(format!("unknown option {flag}")),
-            _ if wanted.file.is_some() => return Err(format!("unexpected argument {text}")),
-            _ => wanted.file = Some(PathBuf::from(arg)),
+            _ if arguments.file.is_some() => return Err(format!("unexpected argument {text}")),
+            _ => arguments.file = Some(PathBuf::from(arg)),
         }
     }
-    if wanted.file.is_some() {
-        wanted.local.refuse_with_file()?;
+    if arguments.file.is_some() {
+        arguments.local.refuse_with_file()?;
     }
-    Ok(Some(wanted))
+    Ok(Some(arguments))
 }
 
-fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
-    let mut properties = match &wanted.file {
+fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
+    let mut properties = match &arguments.file {
         Some(path) => settings::read(path)?,
-        None => wanted.local.default_broker(&wanted.overrides)?,
+        None => arguments.local.default_broker(&arguments.overrides)?,
     };
-    for text in &wanted.overrides {
+    for text in &arguments.overrides {
         properties
             .set_override(text)
             .map_err(|error| error.to_string())?;
@@ -143,7 +143,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
         for warning in warnings {
             warn!("{warning}");
         }
-        if let Some(path) = &wanted.file {
+        if let Some(path) = &arguments.file {
             settings::look_beside(path, &mut start);
         }
         let (config, standing) = milena_node::zookeeper::enter(start)?;
@@ -154,7 +154,7 @@ fn run(wanted: ServerArguments, log: Log) -> Result<(), String> {
     for warning in warnings {
         warn!("{}", warning.0);
     }
-    if wanted.file.is_none() {
+    if arguments.file.is_none() {
         format_if_new(&config)?;
         return serve(config, unresolved, None, log).map_err(local::with_port_hint);
     }

@@ -42,10 +42,10 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let wanted = |target: &&Target| {
+    let is_selected = |target: &&Target| {
         options.names.is_empty() || options.names.iter().any(|name| name == target.name)
     };
-    for target in TARGETS.iter().filter(wanted) {
+    for target in TARGETS.iter().filter(is_selected) {
         let most = run(target, &options);
         println!(
             "{}: {} cases, no panic, at most {most} bytes beyond twice the input",

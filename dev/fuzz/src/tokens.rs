@@ -39,7 +39,7 @@ struct Place {
     logins: Arc<ServerLogins>,
     refresher: Arc<dyn Refresher>,
     issuer: KeyPair,
-    asked: AtomicU64,
+    refreshes: AtomicU64,
 }
 
 impl Place {
@@ -54,7 +54,7 @@ impl Place {
             refresher: refresher.expect("keys are to be asked for"),
             logins,
             issuer: KeyPair::generate_for(&PKCS_ED25519).expect("there is randomness"),
-            asked: AtomicU64::new(0),
+            refreshes: AtomicU64::new(0),
         };
         place.refresh_keys(place.keys().into_bytes());
         place
@@ -73,7 +73,7 @@ impl Place {
 
     /// Refreshes the keys with this response from the issuer.
     fn refresh_keys(&self, body: Vec<u8>) {
-        let hour = self.asked.fetch_add(1, Ordering::Relaxed);
+        let hour = self.refreshes.fetch_add(1, Ordering::Relaxed);
         let now = Now::from_millis(2 * hour * HOUR_MS, 0);
         let no_file = |_: &std::path::Path| Err(std::io::ErrorKind::NotFound.into());
         self.refresher

@@ -187,7 +187,7 @@ fn append(criterion: &mut Criterion) {
     group.finish();
 }
 
-fn wanted(offset: Offset) -> PartitionRead {
+fn read_request(offset: Offset) -> PartitionRead {
     PartitionRead {
         offset,
         bytes_max: 1 << 20,
@@ -234,7 +234,7 @@ fn look_up(criterion: &mut Criterion) {
     let mut prng = Prng::new(2);
     let mut group = criterion.benchmark_group("look-up");
     group.bench_function("a random offset of 1,000,000", |bench| {
-        bench.iter(|| partition.read(wanted(Offset(prng.below(end) as i64))));
+        bench.iter(|| partition.read(read_request(Offset(prng.below(end) as i64))));
     });
     group.finish();
 }
@@ -261,7 +261,7 @@ fn plan(criterion: &mut Criterion) {
             bench.iter(|| {
                 let results = partitions
                     .iter()
-                    .map(|one| one.read(wanted(Offset(offset))));
+                    .map(|one| one.read(read_request(Offset(offset))));
                 results
                     .filter(|result| result.as_ref().is_ok_and(|result| result.slice.is_some()))
                     .count()

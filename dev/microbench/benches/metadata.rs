@@ -74,7 +74,7 @@ impl Cluster {
         cluster
     }
 
-    fn ask(&mut self, request: impl Into<ControllerRequest>, version: i16) -> Decision {
+    fn handle(&mut self, request: impl Into<ControllerRequest>, version: i16) -> Decision {
         let ctx = RequestContext {
             version,
             forwarded: true,
@@ -133,7 +133,7 @@ impl Cluster {
             ..BrokerRegistrationRequest::default()
         };
         self.epochs.push(self.end.0);
-        self.ask(request, 4);
+        self.handle(request, 4);
         self.heartbeat(id);
     }
 
@@ -144,7 +144,7 @@ impl Cluster {
             current_metadata_offset: self.end.0 - 1,
             ..BrokerHeartbeatRequest::default()
         };
-        self.ask(request, 1);
+        self.handle(request, 1);
     }
 
     fn create_topics(&mut self, first: i32, count: i32) {
@@ -159,7 +159,7 @@ impl Cluster {
             timeout_ms: 30_000,
             validate_only: false,
         };
-        let decision = self.ask(request, 7);
+        let decision = self.handle(request, 7);
         let records = decision.records.len() as i32;
         assert_eq!(records, count * (PARTITIONS_PER_TOPIC + 1), "created");
     }

@@ -24,16 +24,16 @@ impl World {
             rights: &self.rights,
             nodes,
             has_rotted: self.has_rotted,
-            asked: Vec::new(),
+            requests: Vec::new(),
             notes: Vec::new(),
         };
         let checked = body(client.actor.as_mut(), &mut cx);
-        let (asked, notes) = (cx.asked, cx.notes);
+        let (requests, notes) = (cx.requests, cx.notes);
         let name = client.name.clone();
         notes.into_iter().for_each(|note| self.note(&name, note));
         self.check(checked);
-        for asked in asked {
-            self.client_ask(index, asked);
+        for request in requests {
+            self.send_client_request(index, request);
         }
         self.schedule_client(index);
     }
@@ -60,8 +60,8 @@ impl World {
         }
     }
 
-    fn client_ask(&mut self, index: usize, asked: SentRequest) {
-        let (node, now) = (asked.node, Instant(self.now));
+    fn send_client_request(&mut self, index: usize, sent: SentRequest) {
+        let (node, now) = (sent.node, Instant(self.now));
         let client = &mut self.clients[index];
         let options = client.link_options();
         let line = client.lines.entry(node);
@@ -74,10 +74,10 @@ impl World {
             Line::new(options, login, node, BROKER_PORT)
         });
         let call = Call {
-            request: asked.request,
-            version_max: asked.version,
+            request: sent.request,
+            version_max: sent.version,
             deadline: now + REQUEST_TIMEOUT,
-            waits: Some(Waits::Actor(index, asked.tag)),
+            waits: Some(Waits::Actor(index, sent.tag)),
         };
         line.link.call(call, now);
         self.drive(Opener::Client { index, node });

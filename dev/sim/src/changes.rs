@@ -2,7 +2,7 @@
 
 use milena_base::{TopicPartition, Uuid};
 
-use crate::clients::admin::{Wish, topic_name, topics};
+use crate::clients::admin::{AdminOp, topic_name, topics};
 use crate::plan::PASSING_TOPIC;
 use crate::world::World;
 
@@ -15,14 +15,14 @@ impl World {
 
     pub fn remake(&mut self, topic: &str) {
         let mut all = topics(&self.plan.shape).into_iter();
-        let wanted = all.find(|new| new.name == topic);
-        let (Some(id), Some(new)) = (self.topic_id(topic), wanted) else {
+        let definition = all.find(|new| new.name == topic);
+        let (Some(id), Some(new)) = (self.topic_id(topic), definition) else {
             return;
         };
         self.remade += 1;
         self.partition_checks.delete(id);
-        self.wish(Wish::Delete(id));
-        self.wish(Wish::Create(new));
+        self.request_admin_op(AdminOp::Delete(id));
+        self.request_admin_op(AdminOp::Create(new));
     }
 
     /// Deletes this many quarters of the transient topic's readable records.
@@ -41,7 +41,7 @@ impl World {
             let offset = hosted.partition.high_watermark().0 * quarters as i64 / 4;
             self.partition_checks.trim(id.topic_id, offset);
             let name = TopicPartition::new(name.as_str(), id.partition);
-            self.wish(Wish::Trim(partition.leader as usize - 1, name, offset));
+            self.request_admin_op(AdminOp::Trim(partition.leader as usize - 1, name, offset));
         }
     }
 
@@ -54,7 +54,7 @@ impl World {
             } else if key.starts_with("retention") {
                 self.partition_checks.trim(id, i64::MAX);
             }
-            self.wish(Wish::Configure(topic, key, value));
+            self.request_admin_op(AdminOp::Configure(topic, key, value));
         }
     }
 
@@ -62,6 +62,6 @@ impl World {
         let first = topic_name(0);
         let all = self.partitions();
         let count = all.iter().filter(|(_, name, _)| *name == first).count();
-        self.wish(Wish::Grow(first, count as i32 + 1));
+        self.request_admin_op(AdminOp::Grow(first, count as i32 + 1));
     }
 }

@@ -71,12 +71,12 @@ impl World {
 
     fn creating(&mut self) {
         let topics = topics(&self.plan.shape);
-        let wanted: i32 = topics.iter().map(|topic| topic.partitions).sum();
+        let expected: i32 = topics.iter().map(|topic| topic.partitions).sum();
         let mut all = self.partitions();
         all.retain(|(_, name, _)| topics.iter().any(|topic| topic.name == *name));
         all.retain(|(.., partition)| partition.isr.len() == partition.replicas.len());
         let whole = all.len();
-        if whole == wanted as usize {
+        if whole == expected as usize {
             self.note("---", "the topics are there: faults and work begin");
             self.phase = Phase::Working(self.now);
             for (index, fault) in self.plan.faults.clone().iter().enumerate() {
@@ -88,7 +88,7 @@ impl World {
         } else if self.now > 2 * BEGINS_WITHIN {
             self.check(broken(
                 "it-begins",
-                format!("{whole} of {wanted} partitions are whole"),
+                format!("{whole} of {expected} partitions are whole"),
             ));
         }
     }

@@ -10,7 +10,7 @@ use milena_base::TopicIdPartition;
 use milena_disk::{Disk, Op};
 use milena_metadata::{Image, Partition};
 
-use crate::clients::admin::Wish;
+use crate::clients::admin::AdminOp;
 use crate::net::Host;
 use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot, mailbox_of};
 use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Whom};
@@ -248,8 +248,8 @@ impl World {
             Kind::Rot { which, time } => self.rot(node, which, time),
             Kind::Move { partition } => self.move_replica(node, partition),
             Kind::Voter => self.change_voters(node),
-            Kind::Elect => self.wish(Wish::Elect),
-            Kind::Permit { may_see } => self.wish(Wish::Permit { may_see }),
+            Kind::Elect => self.request_admin_op(AdminOp::Elect),
+            Kind::Permit { may_see } => self.request_admin_op(AdminOp::Permit { may_see }),
             Kind::Reorder { partition, rotation } => self.reorder(partition, rotation),
             kind => self.take_or_change(node, kind),
         }
@@ -311,8 +311,8 @@ impl World {
     }
 
     /// The administrator is the first client.
-    pub fn wish(&mut self, wish: Wish) {
-        self.clients[0].actor.wish(wish);
+    pub fn request_admin_op(&mut self, admin_op: AdminOp) {
+        self.clients[0].actor.enqueue_admin_op(admin_op);
     }
 
     fn arm(&mut self, node: usize, ended: Ended, down: Time, call: u64) {
@@ -381,7 +381,7 @@ impl World {
         let path = &self.nodes[node].config.log_dirs()[1 - hosted.dir()];
         let path = path.display().to_string();
         let name = hosted.partition.name.clone();
-        self.wish(Wish::Move(node, name, path));
+        self.request_admin_op(AdminOp::Move(node, name, path));
     }
 
     fn fail_io(&mut self, node: usize, sync: bool) {
@@ -408,12 +408,12 @@ impl World {
         };
         let (id, directory) = (self.nodes[node].id(), self.nodes[node].directory);
         let voters = leader.quorum().raft().voters();
-        let wish = if voters.iter().any(|voter| voter.key.id.0 == id) {
-            Wish::RemoveVoter(id, directory)
+        let admin_op = if voters.iter().any(|voter| voter.key.id.0 == id) {
+            AdminOp::RemoveVoter(id, directory)
         } else {
-            Wish::AddVoter(id, directory)
+            AdminOp::AddVoter(id, directory)
         };
-        self.wish(wish);
+        self.request_admin_op(admin_op);
     }
 
     fn reorder(&mut self, number: u64, rotation: usize) {
@@ -428,8 +428,8 @@ impl World {
         let (id, name, partition) = workload[index as usize];
         let mut replicas = partition.replicas.clone();
         replicas.rotate_left(rotation);
-        self.wish(Wish::Reassign(name.clone(), id.partition, replicas));
-        self.wish(Wish::Elect);
+        self.request_admin_op(AdminOp::Reassign(name.clone(), id.partition, replicas));
+        self.request_admin_op(AdminOp::Elect);
     }
 
     /// Ends all faults.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use milena_backup::restore::{Target, choose};
 use milena_base::{Digest, Prng, take_reached};
-use milena_broker::{Ask, ToControllerEvent};
+use milena_broker::{ControllerCall, ToControllerEvent};
 use milena_controller::ControllerRequest;
 use milena_disk::{Disk, SimDisk, read_all, replace};
 use milena_metadata::ConfigResource;
@@ -346,7 +346,7 @@ impl Run {
     }
 
     fn request(&mut self, request: impl Into<ControllerRequest>) {
-        let event = ToControllerEvent::Ask(Box::new(Ask::own(request, None)));
+        let event = ToControllerEvent::Call(Box::new(ControllerCall::own(request, None)));
         self.clusters[0].world.post(0, event.into());
     }
 }

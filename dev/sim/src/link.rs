@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
-use milena_broker::{AskedBy, Lane, PeerCall, CallError};
+use milena_broker::{ReturnAddress, Lane, PeerCall, CallError};
 use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
@@ -20,7 +20,7 @@ const ENDS_ONE_IN: u64 = 2_000;
 /// The mailbox or client that waits for a response.
 pub enum Waits {
     /// A mailbox of this node.
-    Mailbox(usize, AskedBy),
+    Mailbox(usize, ReturnAddress),
     /// This client, by its tag.
     Actor(usize, u64),
 }

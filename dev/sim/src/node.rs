@@ -316,7 +316,7 @@ impl Live {
     }
 
     /// When a mailbox should run: now, at its deadline, or never.
-    pub fn wanted(&mut self, slot: usize) -> Option<NextStep> {
+    pub fn next_step(&mut self, slot: usize) -> Option<NextStep> {
         if self.slots[slot].gone {
             return None;
         }
@@ -334,7 +334,7 @@ impl Live {
     }
 }
 
-/// See [`Live::wanted`].
+/// See [`Live::next_step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextStep {
     Soon,

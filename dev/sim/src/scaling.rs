@@ -7,7 +7,7 @@ use milena_balancer::{Broker, BrokerState, Cluster, Impossible, Partition, Plan,
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::Image;
 
-use crate::clients::admin::Wish;
+use crate::clients::admin::AdminOp;
 use crate::partition_checks::{Check, MIN_IN_SYNC, broken};
 use crate::plan::{MILLI, Scale, Time};
 use crate::world::World;
@@ -75,10 +75,10 @@ impl World {
                 self.partition_checks.move_away(removed.0 as usize - 1, id);
             }
             let replicas = step.to.iter().map(|id| id.0).collect();
-            self.wish(Wish::Reassign(step.topic.clone(), step.partition, replicas));
+            self.request_admin_op(AdminOp::Reassign(step.topic.clone(), step.partition, replicas));
         }
         if !plan.moves.is_empty() {
-            self.wish(Wish::Elect);
+            self.request_admin_op(AdminOp::Elect);
         }
     }
 

@@ -89,7 +89,7 @@ impl World {
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
-        let deadline = match live.wanted(QUORUM) {
+        let deadline = match live.next_step(QUORUM) {
             Some(NextStep::At(at)) => at,
             Some(NextStep::Soon) | None => milena_base::Instant::ZERO,
         };
@@ -180,8 +180,8 @@ impl World {
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
-        let (wanted, state) = (live.wanted(slot), live.slots[slot]);
-        let at = match wanted {
+        let (next_step, state) = (live.next_step(slot), live.slots[slot]);
+        let at = match next_step {
             None => return,
             Some(NextStep::Soon) => self.now + pause,
             Some(NextStep::At(at)) => self.nodes[node].time_of(at).max(self.now + MICRO),

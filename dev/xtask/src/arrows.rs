@@ -220,12 +220,12 @@ mod tests {
                     [dev-dependencies]\nmilena-testkit.workspace = true\n";
         let found = arrows(text);
         let said: Vec<(&str, bool)> = found.iter().map(|a| (a.to.as_str(), a.dev)).collect();
-        let wanted = [
+        let expected = [
             ("bytes", false),
             ("milena-log", false),
             ("milena-testkit", true),
         ];
-        assert_eq!(said, wanted);
+        assert_eq!(said, expected);
     }
 
     #[test]

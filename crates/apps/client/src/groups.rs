@@ -66,7 +66,7 @@ pub async fn list(
     types: &[String],
 ) -> Result<Vec<Listed>, Error> {
     let takes =
-        |wanted: &[String], value: &str| wanted.is_empty() || wanted.iter().any(|one| one == value);
+        |filter: &[String], value: &str| filter.is_empty() || filter.iter().any(|one| one == value);
     let known = |group: &Listed| {
         matches!(&group.group_type[..], "" | "Classic" | "Consumer")
             && matches!(&group.protocol[..], "" | "consumer")
@@ -111,13 +111,13 @@ pub async fn at_coordinator<T>(
     client: &mut Client,
     id: &str,
     call: &'static str,
-    mut ask: impl AsyncFnMut(&mut Client, &Node) -> Result<T, Error>,
+    mut operation: impl AsyncFnMut(&mut Client, &Node) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let id = Str::copy(id);
     client
         .retry(call, async |client: &mut Client| {
             let node = client.coordinator_once(&id).await?;
-            ask(client, &node).await
+            operation(client, &node).await
         })
         .await
 }
@@ -255,8 +255,8 @@ pub async fn committed_by(
     id: &str,
 ) -> Result<BTreeMap<TopicPartition, (i64, i32)>, Error> {
     let id = Str::copy(id);
-    let ask = async |client: &mut Client, node: &Node| committed(client, node.id, &id, None).await;
-    at_coordinator(client, &id, "listConsumerGroupOffsets", ask).await
+    let operation = async |client: &mut Client, node: &Node| committed(client, node.id, &id, None).await;
+    at_coordinator(client, &id, "listConsumerGroupOffsets", operation).await
 }
 
 /// Removes members from a classic group.
@@ -377,8 +377,8 @@ pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), E
                 .and_then(|t| t.partitions.get(partition));
             leader.is_some_and(|leader| leader.node >= 0)
         });
-        let asked: BTreeMap<TopicPartition, i64> = led.map(|tp| (tp.clone(), -1)).collect();
-        list_offsets(client, &asked, false).await
+        let requested: BTreeMap<TopicPartition, i64> = led.map(|tp| (tp.clone(), -1)).collect();
+        list_offsets(client, &requested, false).await
     });
     let ends = ends
         .await?

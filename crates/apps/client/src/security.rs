@@ -200,14 +200,14 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
     let Ok(tls) = ClientTls::new(&keys, &|path| std::fs::read(path)) else {
         return false;
     };
-    let asking = Security {
+    let probe = Security {
         protocol: SecurityProtocol::Ssl,
         tls: Some(Arc::new(tls)),
         current_tls: None,
         logins: None,
         renewals: None,
     };
-    let secured = asking.secure(stream, host, within).await;
+    let secured = probe.secure(stream, host, within).await;
     // Even an untrusted certificate proves that the port uses TLS.
     !matches!(secured, Err(Unsecured::Ended(_)))
 }

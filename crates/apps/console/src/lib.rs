@@ -11,7 +11,7 @@
 //! form's token has been verified.
 #![forbid(unsafe_code)]
 
-mod ask;
+mod queries;
 mod connector;
 mod lag;
 mod load;

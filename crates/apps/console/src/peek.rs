@@ -9,7 +9,7 @@ use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::{FetchRequest, Records};
 
-use crate::ask::Partition;
+use crate::queries::Partition;
 
 /// The last version of Fetch that names topics.
 const FETCH_BY_NAME: i16 = 12;

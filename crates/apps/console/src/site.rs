@@ -91,7 +91,7 @@ impl Site {
         });
         match (request.path(), session) {
             ("/login", _) => login::handle(self, request, browser).await,
-            (_, None) => login::ask(&request),
+            (_, None) => login::redirect(&request),
             ("/logout", Some(session)) => match self.form(&mut request, &session).await {
                 Ok(Some(_)) => self.log_out(&request),
                 Ok(None) => Response::see_other("/"),

@@ -40,8 +40,8 @@ mod tests {
         let listener = UnixListener::bind(&path).expect("a socket");
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a question");
-            let mut asked = [0; 1024];
-            let count = stream.read(&mut asked).expect("a question");
+            let mut request = [0; 1024];
+            let count = stream.read(&mut request).expect("a question");
             let body =
                 r#"{"NetworkSettings":{"Ports":{"9092/tcp":[{"HostIp":"","HostPort":"32768"}]}}}"#;
             let response = format!("HTTP/1.0 200 OK\r\n\r\n{body}");
@@ -50,13 +50,13 @@ mod tests {
             // The second one is not answered.
             let silent = listener.accept();
             (
-                String::from_utf8_lossy(&asked[..count]).into_owned(),
+                String::from_utf8_lossy(&request[..count]).into_owned(),
                 silent,
             )
         });
         assert_eq!(port(&path, "c1", "9092").as_deref(), Some("32768"));
         assert_eq!(port(&path, "c1", "9092"), None, "there is no response");
-        let (asked, _) = server.join().expect("it served");
-        assert!(asked.starts_with("GET /containers/c1/json "), "{asked}");
+        let (request, _) = server.join().expect("it served");
+        assert!(request.starts_with("GET /containers/c1/json "), "{request}");
     }
 }

@@ -15,7 +15,7 @@ use milena_protocol::{
     RenewDelegationTokenRequest, Str,
 };
 
-use crate::acls::wanted::principals;
+use crate::acls::bindings::principals;
 use crate::connect;
 use crate::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switch, value};
 use crate::say::{self, Stop, out};

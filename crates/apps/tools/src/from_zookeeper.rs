@@ -64,14 +64,14 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
 }
 
 fn tell_port(cluster: &dyn OldCluster) {
-    let (port, wanted) = cluster.controller_port();
+    let (port, default_port) = cluster.controller_port();
     out(format_args!(
         "This node's controller port, which the other nodes must be able to reach: {port}. To change it, set \
          zookeeper.controller.port in the properties file\n"
     ));
-    if port != wanted {
+    if port != default_port {
         out(format_args!(
-            "The default port {wanted} is in use. If a broker on this machine is using it, add \
+            "The default port {default_port} is in use. If a broker on this machine is using it, add \
              zookeeper.controller.port={port}\n"
         ));
     }

@@ -153,13 +153,13 @@ fn occurred(what: impl std::fmt::Display) -> Stop {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(occurred)?;
     check(&options)?;
-    let wanted = PartitionSelection::of(&options).map_err(occurred)?;
+    let selection = PartitionSelection::of(&options).map_err(occurred)?;
     let time = time(options.value("time")?.unwrap_or_default()).map_err(occurred)?;
     let mut properties = connect::of_flags(&options)?;
     properties.insert("client.id".into(), "GetOffsetShell".into());
     let internal = !options.has("exclude-internal-topics");
     let client = connect::admin(&properties).map_err(occurred)?;
-    let found = crate::progress::run(find(client, &wanted, time, internal));
+    let found = crate::progress::run(find(client, &selection, time, internal));
     let found = found.map_err(|error| occurred(say::with_exception(&error)))?;
     if found.is_empty() {
         let text = "Could not match any topic-partitions with the specified filters";
@@ -186,20 +186,20 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 
 async fn find(
     mut client: Client,
-    wanted: &PartitionSelection,
+    selection: &PartitionSelection,
     time: i64,
     internal: bool,
 ) -> Result<offsets::ListedOffsets, Error> {
     let response = client.metadata("listTopics", None).await?;
-    let mut asked: BTreeMap<TopicPartition, i64> = BTreeMap::new();
+    let mut requested: BTreeMap<TopicPartition, i64> = BTreeMap::new();
     for topic in &response.topics {
         let Some(name) = &topic.name else { continue };
         if !internal && (topic.is_internal || is_internal(name)) {
             continue;
         }
         let indexes = topic.partitions.iter().map(|p| p.partition_index);
-        let taken = indexes.filter(|index| wanted.takes(name, *index));
-        asked.extend(taken.map(|index| ((name.detached(), index), time)));
+        let taken = indexes.filter(|index| selection.takes(name, *index));
+        requested.extend(taken.map(|index| ((name.detached(), index), time)));
     }
-    offsets::look_up(&mut client, &asked).await
+    offsets::look_up(&mut client, &requested).await
 }

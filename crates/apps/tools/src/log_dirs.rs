@@ -85,7 +85,7 @@ fn joined(ids: &BTreeSet<i32>) -> String {
 
 async fn describe(
     mut client: Client,
-    asked: BTreeSet<i32>,
+    requested: BTreeSet<i32>,
     topics: &BTreeSet<String>,
 ) -> Result<(), String> {
     let shown = |error: Error| say::with_exception(&error);
@@ -100,7 +100,7 @@ async fn describe(
         .iter()
         .map(|broker| broker.broker_id)
         .collect();
-    let missing: BTreeSet<i32> = asked.difference(&known).copied().collect();
+    let missing: BTreeSet<i32> = requested.difference(&known).copied().collect();
     if !missing.is_empty() {
         return Err(format!(
             "ERROR: The given brokers do not exist from --broker-list: {}. Current existent brokers: {}",
@@ -108,11 +108,11 @@ async fn describe(
             joined(&known)
         ));
     }
-    let asked = if asked.is_empty() { known } else { asked };
+    let requested = if requested.is_empty() { known } else { requested };
     out("Querying brokers for log directories information\n");
     let mut found = BTreeMap::new();
     let request = DescribeLogDirsRequest { topics: None };
-    for broker in &asked {
+    for broker in &requested {
         let call = client.retry("describeLogDirs", async |client: &mut Client| {
             let connection = client.connection(Target::Node(*broker)).await?;
             let response = connection.call(&request).await?;
@@ -123,7 +123,7 @@ async fn describe(
     }
     out(format_args!(
         "Received log directory information from brokers {}\n{}\n",
-        joined(&asked),
+        joined(&requested),
         json(&found, topics)
     ));
     Ok(())

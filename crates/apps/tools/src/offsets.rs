@@ -49,28 +49,28 @@ pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Res
 /// Queries the leaders. Retriable errors are retried until the client's timeout.
 pub async fn look_up(
     client: &mut Client,
-    asked: &BTreeMap<TopicPartition, i64>,
+    requested: &BTreeMap<TopicPartition, i64>,
 ) -> Result<ListedOffsets, Error> {
     let mut found = ListedOffsets::new();
     let done = client.retry("listOffsets", async |client: &mut Client| {
-        let open: BTreeMap<&TopicPartition, i64> = asked
+        let open: BTreeMap<&TopicPartition, i64> = requested
             .iter()
             .filter(|(tp, _)| !found.contains_key(*tp))
             .map(|(tp, time)| (tp, *time))
             .collect();
-        ask(client, &open, &mut found).await
+        try_list_offsets(client, &open, &mut found).await
     });
     done.await?;
     Ok(found)
 }
 
 /// Makes one attempt. An error means that some partitions must be retried. `found` receives the results of the others.
-async fn ask(
+async fn try_list_offsets(
     client: &mut Client,
-    asked: &BTreeMap<&TopicPartition, i64>,
+    requested: &BTreeMap<&TopicPartition, i64>,
     found: &mut ListedOffsets,
 ) -> Result<(), Error> {
-    let mut topics: Vec<Str> = asked.keys().map(|tp| tp.0.clone()).collect();
+    let mut topics: Vec<Str> = requested.keys().map(|tp| tp.0.clone()).collect();
     topics.dedup();
     if topics.is_empty() {
         return Ok(());
@@ -78,7 +78,7 @@ async fn ask(
     client.metadata_once(Some(&topics), false).await?;
     let mut later = None;
     let mut by_leader: BTreeMap<i32, BTreeMap<&Str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-    for (tp, timestamp) in asked {
+    for (tp, timestamp) in requested {
         match leader(client, tp) {
             Ok(leader) => by_leader
                 .entry(leader)
@@ -100,7 +100,7 @@ async fn ask(
                 name: name.clone(),
                 partitions,
             });
-        if let Some(error) = ask_one(client, leader, topics.collect(), found).await? {
+        if let Some(error) = query_leader(client, leader, topics.collect(), found).await? {
             later = Some(error);
         }
     }
@@ -115,7 +115,7 @@ fn leader(client: &Client, (topic, partition): &TopicPartition) -> Result<i32, E
 }
 
 /// Queries one broker. Returns a retriable error, if there was one.
-async fn ask_one(
+async fn query_leader(
     client: &mut Client,
     leader: i32,
     mut topics: Vec<ListOffsetsTopic>,

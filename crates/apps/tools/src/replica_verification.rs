@@ -111,9 +111,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             say::log("ERROR", text, LOGGER);
             return Err(Stop::Status(1));
         }
-        let asked = replicas.keys().map(|tp| (tp.clone(), time));
-        let asked = asked.collect();
-        let found = offsets::look_up(&mut client, &asked)
+        let requested = replicas.keys().map(|tp| (tp.clone(), time));
+        let requested = requested.collect();
+        let found = offsets::look_up(&mut client, &requested)
             .await
             .map_err(failed)?;
         let mut at: BTreeMap<TopicPartition, i64> = BTreeMap::new();

@@ -303,9 +303,9 @@ async fn look_up(
     partitions: &BTreeSet<TopicPartition>,
     time: i64,
 ) -> Result<Plan, Stop> {
-    let asked: BTreeMap<TopicPartition, i64> =
+    let requested: BTreeMap<TopicPartition, i64> =
         partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let found = offsets::look_up(client, &asked).await.map_err(refused)?;
+    let found = offsets::look_up(client, &requested).await.map_err(refused)?;
     let offset =
         |(tp, offset): (TopicPartition, Result<i64, Error>)| Ok((tp, offset.map_err(refused)?));
     found.into_iter().map(offset).collect()
@@ -318,7 +318,7 @@ async fn plan_of(
     strategy: Option<Strategy>,
     partitions: &BTreeSet<TopicPartition>,
 ) -> Result<Plan, Stop> {
-    let wanted: Plan = match strategy {
+    let targets: Plan = match strategy {
         None | Some(Strategy::Earliest | Strategy::Current) => {
             return look_up(client, partitions, EARLIEST).await;
         }
@@ -347,7 +347,7 @@ async fn plan_of(
     let mut plan = Plan::new();
     for tp in partitions {
         let (start, end) = (starts[tp], ends[tp]);
-        let Some(&offset) = wanted.get(tp) else {
+        let Some(&offset) = targets.get(tp) else {
             let text = format!("the file has no entry for {}-{}", tp.0, tp.1);
             return Err(failed(text));
         };

@@ -408,16 +408,16 @@ fn partitions_and_offsets() {
             },
             _ => {
                 let args: Vec<String> = words(rest);
-                let wanted = get_offsets::SPEC.parse(&args).unwrap();
-                let wanted = match get_offsets::PartitionSelection::of(&wanted) {
-                    Ok(wanted) => wanted,
+                let selection = get_offsets::SPEC.parse(&args).unwrap();
+                let selection = match get_offsets::PartitionSelection::of(&selection) {
+                    Ok(selection) => selection,
                     Err(why) => return why,
                 };
                 let all = ["alpha", "delta"].map(|t| (0..6).map(move |p| (t, p)));
                 let taken = all
                     .into_iter()
                     .flatten()
-                    .filter(|(t, p)| wanted.takes(t, *p));
+                    .filter(|(t, p)| selection.takes(t, *p));
                 let taken: Vec<String> = taken.map(|(t, p)| format!("{t}:{p}")).collect();
                 taken.join(" ")
             }

@@ -2,7 +2,7 @@
 
 use milena_base::{ErrorCode, Plant, TopicIdPartition, Uuid, planted, reached};
 use milena_metadata::{LeaderRecoveryState, NO_LEADER_CHANGE, Partition};
-use milena_protocol::alter_partition_request::{BrokerState, PartitionData as Asked};
+use milena_protocol::alter_partition_request::{BrokerState, PartitionData as RequestPartition};
 use milena_protocol::alter_partition_response::{PartitionData, TopicData};
 use milena_protocol::{AlterPartitionRequest, AlterPartitionResponse};
 
@@ -24,12 +24,12 @@ impl Controller {
         let mut topics = Vec::new();
         for topic in &request.topics {
             let mut partitions = Vec::new();
-            for asked in &topic.partitions {
-                let isr = new_isr(asked, ctx.version);
+            for requested in &topic.partitions {
+                let isr = new_isr(requested, ctx.version);
                 let id = topic.topic_id;
-                let result = self.alter_isr(request.broker_id, id, asked, &isr, &mut records);
+                let result = self.alter_isr(request.broker_id, id, requested, &isr, &mut records);
                 partitions.push(result.unwrap_or_else(|code| PartitionData {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: code.code(),
                     ..PartitionData::default()
                 }));
@@ -50,16 +50,16 @@ impl Controller {
         &self,
         broker: i32,
         topic_id: Uuid,
-        asked: &Asked,
+        requested: &RequestPartition,
         isr: &[BrokerState],
         records: &mut RecordList,
     ) -> Result<PartitionData, ErrorCode> {
         let topic = self.state.topic(topic_id);
         let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
-        let key = TopicIdPartition::new(topic_id, asked.partition_index);
+        let key = TopicIdPartition::new(topic_id, requested.partition_index);
         let partition = self.state.partition(key);
         let partition = partition.ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let recovery = self.check_alter(broker, partition, asked, isr)?;
+        let recovery = self.check_alter(broker, partition, requested, isr)?;
         let unclean_enabled = self.unclean_enabled(&topic.name);
         let change = self.change(key, partition, |change| {
             if unclean_enabled {
@@ -69,7 +69,7 @@ impl Controller {
             change.recovery = recovery;
         });
         let Some((record, version)) = change else {
-            return Ok(partition_response(asked.partition_index, partition));
+            return Ok(partition_response(requested.partition_index, partition));
         };
         let after = partition
             .merge(&record)
@@ -79,7 +79,7 @@ impl Controller {
         if new_leader {
             return Err(ErrorCode::NewLeaderElected);
         }
-        Ok(partition_response(asked.partition_index, &after))
+        Ok(partition_response(requested.partition_index, &after))
     }
 
     /// Validates the change. If the leader has later epochs than this controller, it should retry on another
@@ -88,29 +88,29 @@ impl Controller {
         &self,
         broker: i32,
         partition: &Partition,
-        asked: &Asked,
+        requested: &RequestPartition,
         isr: &[BrokerState],
     ) -> Result<LeaderRecoveryState, ErrorCode> {
-        if asked.leader_epoch > partition.leader_epoch
-            || asked.partition_epoch > partition.partition_epoch
+        if requested.leader_epoch > partition.leader_epoch
+            || requested.partition_epoch > partition.partition_epoch
         {
             reached("a leader knows later epochs than the controller");
             return Err(ErrorCode::NotController);
         }
-        if asked.leader_epoch < partition.leader_epoch {
+        if requested.leader_epoch < partition.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         if broker != partition.leader {
             return Err(ErrorCode::InvalidRequest);
         }
-        if asked.partition_epoch < partition.partition_epoch {
+        if requested.partition_epoch < partition.partition_epoch {
             return Err(ErrorCode::InvalidUpdateVersion);
         }
         let ids: Vec<i32> = isr.iter().map(|state| state.broker_id).collect();
         if !is_isr_of(&partition.replicas, &ids) || !ids.contains(&partition.leader) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let recovery = LeaderRecoveryState::from_value(asked.leader_recovery_state)
+        let recovery = LeaderRecoveryState::from_value(requested.leader_recovery_state)
             .ok_or(ErrorCode::InvalidRequest)?;
         if recovery == LeaderRecoveryState::Recovering {
             let was_recovered = partition.leader_recovery_state == LeaderRecoveryState::Recovered;
@@ -135,15 +135,15 @@ impl Controller {
     }
 }
 
-fn new_isr(asked: &Asked, version: i16) -> Vec<BrokerState> {
+fn new_isr(requested: &RequestPartition, version: i16) -> Vec<BrokerState> {
     if version >= 3 {
-        return asked.new_isr_with_epochs.clone();
+        return requested.new_isr_with_epochs.clone();
     }
     let state = |id: &i32| BrokerState {
         broker_id: *id,
         ..BrokerState::default()
     };
-    asked.new_isr.iter().map(state).collect()
+    requested.new_isr.iter().map(state).collect()
 }
 
 fn is_isr_of(replicas: &[i32], isr: &[i32]) -> bool {

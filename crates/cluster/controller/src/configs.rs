@@ -46,7 +46,7 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Decision {
         use incremental_alter_configs_response::AlterConfigsResourceResponse;
-        let asked = request.resources.iter().map(|resource| {
+        let requested = request.resources.iter().map(|resource| {
             let ops = resource.configs.iter().map(|c| {
                 let op = AlterOp::from_id(c.config_operation);
                 let op = op.ok_or_else(|| unknown_operation(c.config_operation))?;
@@ -59,7 +59,7 @@ impl Controller {
             )
         });
         let (responses, mut records) = self.alter_each(
-            asked.collect(),
+            requested.collect(),
             |kind, current, ops| {
                 let ops = ops?;
                 check_marker(current, &ops)?;
@@ -95,7 +95,7 @@ impl Controller {
         ctx: &RequestContext,
     ) -> Decision {
         use alter_configs_response::AlterConfigsResourceResponse;
-        let asked = request.resources.iter().map(|resource| {
+        let requested = request.resources.iter().map(|resource| {
             let values = resource.configs.iter();
             let values = values.map(|c| (c.name.to_string(), c.value.as_ref().map(Str::to_string)));
             let values: ConfigChanges = values.collect();
@@ -105,7 +105,7 @@ impl Controller {
             )
         });
         let (responses, mut records) = self.alter_each(
-            asked.collect(),
+            requested.collect(),
             |kind, current, values| {
                 let mut changes = alter::replace(kind, current, &values);
                 changes.retain(|(key, value)| {
@@ -139,12 +139,12 @@ impl Controller {
     /// Alters each resource independently; `changes` returns its new values. A duplicate resource gets one error.
     fn alter_each<T>(
         &self,
-        asked: Vec<(Named, T)>,
+        requested: Vec<(Named, T)>,
         changes: impl Fn(ResourceType, &alter::ConfigValues, T) -> Result<ConfigChanges, Refusal>,
         ctx: &RequestContext,
     ) -> (Results, RecordList) {
         let mut seen = BTreeSet::new();
-        let again = asked.iter().map(|(named, _)| named);
+        let again = requested.iter().map(|(named, _)| named);
         let duplicates: BTreeSet<Named> = again.filter(|n| !seen.insert(*n)).cloned().collect();
         let twice = || {
             Err(Refusal::new(
@@ -154,7 +154,7 @@ impl Controller {
         };
         let mut responses: Results = duplicates.iter().map(|n| (n.clone(), twice())).collect();
         let mut records = RecordList::default();
-        for (named, what) in asked.into_iter().filter(|(n, _)| !duplicates.contains(n)) {
+        for (named, what) in requested.into_iter().filter(|(n, _)| !duplicates.contains(n)) {
             let result = known_kind(named.0).and_then(|kind| {
                 let resource = ConfigResource::new(named.0, named.1.clone());
                 let current = self.current(&resource);

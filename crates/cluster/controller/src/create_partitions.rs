@@ -53,10 +53,10 @@ impl Controller {
     }
 
     fn check_added_count(&self, topics: &[&CreatePartitionsTopic]) -> Result<(), Refusal> {
-        let added = |asked: &&CreatePartitionsTopic| {
-            let topic = self.state.image.topics.named(&asked.name);
-            let present = topic.map_or(asked.count as i64, |t| t.partitions.len() as i64);
-            (asked.count as i64 - present).max(0)
+        let added = |requested: &&CreatePartitionsTopic| {
+            let topic = self.state.image.topics.named(&requested.name);
+            let present = topic.map_or(requested.count as i64, |t| t.partitions.len() as i64);
+            (requested.count as i64 - present).max(0)
         };
         if topics.iter().map(added).sum::<i64>() > RECORDS_PER_BATCH_MAX as i64 {
             let text = "Excessively large number of additional partitions per request.";
@@ -65,33 +65,33 @@ impl Controller {
         Ok(())
     }
 
-    fn add_partitions(&mut self, asked: &CreatePartitionsTopic) -> Result<RecordList, Refusal> {
-        let topic = self.state.image.topics.named(&asked.name).cloned();
+    fn add_partitions(&mut self, requested: &CreatePartitionsTopic) -> Result<RecordList, Refusal> {
+        let topic = self.state.image.topics.named(&requested.name).cloned();
         let topic = topic.ok_or_else(|| Refusal::bare(ErrorCode::UnknownTopicOrPartition))?;
         let present = topic.partitions.len() as i32;
         let invalid = |text| Refusal::new(ErrorCode::InvalidPartitions, text);
-        if asked.count == present {
+        if requested.count == present {
             return Err(invalid(format!(
                 "Topic already has {present} partition(s)."
             )));
         }
-        if asked.count < present {
+        if requested.count < present {
             return Err(invalid(format!(
                 "The topic {} currently has {present} partition(s); {} would not be an increase.",
-                asked.name, asked.count
+                requested.name, requested.count
             )));
         }
-        if asked.name == "__remote_log_metadata" {
+        if requested.name == "__remote_log_metadata" {
             return Err(invalid(format!(
                 "The number of partitions of {} cannot be changed, because it determines where the records of a \
                  remote segment are found.",
-                asked.name
+                requested.name
             )));
         }
         let key = TopicIdPartition::new(topic.id, 0);
         let factor = self.state.partition(key).map_or(1, |p| p.replicas.len());
-        let added = (asked.count - present) as usize;
-        let partitions = match &asked.assignments {
+        let added = (requested.count - present) as usize;
+        let partitions = match &requested.assignments {
             Some(assignments) if assignments.len() != added => {
                 let text = format!(
                     "Attempted to add {added} additional partition(s), but only {} assignment(s) \

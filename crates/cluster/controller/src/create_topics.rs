@@ -44,8 +44,8 @@ impl Controller {
         let twice = invalid("Duplicate topic name.".to_owned());
         results.extend(duplicates.iter().map(|name| refused(name, &twice)));
         let internal = Str::from_static(CLUSTER_METADATA_TOPIC);
-        let asked = request.topics.iter().any(|t| t.name == internal);
-        if asked && !duplicates.contains(&internal) {
+        let is_requested = request.topics.iter().any(|t| t.name == internal);
+        if is_requested && !duplicates.contains(&internal) {
             let text =
                 format!("Creation of internal topic {CLUSTER_METADATA_TOPIC} is prohibited.");
             results.push(refused(&internal, &invalid(text)));

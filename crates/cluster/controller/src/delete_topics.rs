@@ -21,33 +21,33 @@ struct RequestedTopics {
 
 impl RequestedTopics {
     fn of(request: &DeleteTopicsRequest) -> RequestedTopics {
-        let mut asked = RequestedTopics::default();
+        let mut requested = RequestedTopics::default();
         for name in &request.topic_names {
-            asked.add_name(name);
+            requested.add_name(name);
         }
         for topic in &request.topics {
             match (&topic.name, topic.topic_id.is_zero()) {
                 (None, true) => {
                     let text = "Neither topic name nor id were specified.";
-                    asked.refuse(None, Uuid::ZERO, invalid(text));
+                    requested.refuse(None, Uuid::ZERO, invalid(text));
                 }
-                (None, false) => asked.add_id(topic.topic_id),
-                (Some(name), true) => asked.add_name(name),
+                (None, false) => requested.add_id(topic.topic_id),
+                (Some(name), true) => requested.add_name(name),
                 (Some(name), false) => {
                     let text = "You may not specify both topic name and topic id.";
-                    asked.refuse(Some(name), topic.topic_id, invalid(text));
+                    requested.refuse(Some(name), topic.topic_id, invalid(text));
                 }
             }
         }
-        for name in asked.duplicate_names.clone() {
-            asked.names.remove(&name);
-            asked.refuse(Some(&name), Uuid::ZERO, invalid("Duplicate topic name."));
+        for name in requested.duplicate_names.clone() {
+            requested.names.remove(&name);
+            requested.refuse(Some(&name), Uuid::ZERO, invalid("Duplicate topic name."));
         }
-        for id in asked.duplicate_ids.clone() {
-            asked.ids.remove(&id);
-            asked.refuse(None, id, invalid("Duplicate topic id."));
+        for id in requested.duplicate_ids.clone() {
+            requested.ids.remove(&id);
+            requested.refuse(None, id, invalid("Duplicate topic id."));
         }
-        asked
+        requested
     }
 
     fn add_name(&mut self, name: &Str) {
@@ -88,18 +88,18 @@ impl Controller {
             }
             return Err(Refusal::bare(ErrorCode::TopicDeletionDisabled));
         }
-        let mut asked = RequestedTopics::of(request);
-        let found = self.resolve(&mut asked);
+        let mut requested = RequestedTopics::of(request);
+        let found = self.resolve(&mut requested);
         let mut records = RecordList::default();
         for (topic_id, name) in found {
             let topic = self.state.topic(topic_id);
             let partitions = topic.map_or(0, |topic| topic.partitions.len());
             if let Err(refusal) = self.spend(partitions) {
-                asked.refuse(Some(&name), topic_id, refusal);
+                requested.refuse(Some(&name), topic_id, refusal);
                 continue;
             }
             records.push(RemoveTopicRecord { topic_id }, 0);
-            asked.results.push(DeletableTopicResult {
+            requested.results.push(DeletableTopicResult {
                 name: Some(name),
                 topic_id,
                 error_code: ErrorCode::None.code(),
@@ -107,34 +107,34 @@ impl Controller {
             });
         }
         let response = DeleteTopicsResponse {
-            responses: asked.results,
+            responses: requested.results,
             ..DeleteTopicsResponse::default()
         };
         Ok(Decision::records(records).with_response(response).atomic())
     }
 
     /// The topics that exist. The others get an error.
-    fn resolve(&self, asked: &mut RequestedTopics) -> BTreeMap<Uuid, Str> {
+    fn resolve(&self, requested: &mut RequestedTopics) -> BTreeMap<Uuid, Str> {
         let mut found = BTreeMap::new();
-        for id in std::mem::take(&mut asked.ids) {
+        for id in std::mem::take(&mut requested.ids) {
             match self.state.topic(id) {
                 Some(topic) => drop(found.insert(id, topic.name.clone())),
                 None => {
                     let unknown = Refusal::with_default_text(ErrorCode::UnknownTopicId);
-                    asked.refuse(None, id, unknown);
+                    requested.refuse(None, id, unknown);
                 }
             }
         }
-        for name in std::mem::take(&mut asked.names) {
+        for name in std::mem::take(&mut requested.names) {
             let Some(id) = self.state.image.topics.id(&name) else {
                 let unknown = Refusal::with_default_text(ErrorCode::UnknownTopicOrPartition);
-                asked.refuse(Some(&name), Uuid::ZERO, unknown);
+                requested.refuse(Some(&name), Uuid::ZERO, unknown);
                 continue;
             };
-            if asked.duplicate_ids.contains(&id) || found.remove(&id).is_some() {
-                asked.duplicate_ids.insert(id);
+            if requested.duplicate_ids.contains(&id) || found.remove(&id).is_some() {
+                requested.duplicate_ids.insert(id);
                 let text = "The provided topic name maps to an ID that was already supplied.";
-                asked.refuse(Some(&name), id, invalid(text));
+                requested.refuse(Some(&name), id, invalid(text));
                 continue;
             }
             found.insert(id, name);

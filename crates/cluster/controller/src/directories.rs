@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, TopicIdPartition, Uuid, reached};
 use milena_metadata::MetadataVersion;
-use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as AskedDirectory;
+use milena_protocol::assign_replicas_to_dirs_request::DirectoryData as RequestDirectory;
 use milena_protocol::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use milena_protocol::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
@@ -76,8 +76,8 @@ impl Controller {
         let mut records = RecordList::default();
         let mut offline = BTreeSet::new();
         let mut directories = Vec::new();
-        for asked in &request.directories {
-            let response = self.assign_directory(broker, asked, &mut offline, &mut records);
+        for requested in &request.directories {
+            let response = self.assign_directory(broker, requested, &mut offline, &mut records);
             directories.push(response);
         }
         self.update_leaders(removed(broker), offline, &mut records);
@@ -93,18 +93,18 @@ impl Controller {
     fn assign_directory(
         &self,
         broker: i32,
-        asked: &AskedDirectory,
+        requested: &RequestDirectory,
         offline: &mut BTreeSet<TopicIdPartition>,
         records: &mut RecordList,
     ) -> DirectoryData {
         let registration = self.state.broker(broker);
-        let is_online = registration.is_some_and(|b| b.has_online_dir(asked.id));
+        let is_online = registration.is_some_and(|b| b.has_online_dir(requested.id));
         let mut topics = Vec::new();
-        for topic in &asked.topics {
+        for topic in &requested.topics {
             let mut partitions = Vec::new();
             for partition in &topic.partitions {
                 let key = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                let result = self.assign_replica(broker, key, asked.id, records);
+                let result = self.assign_replica(broker, key, requested.id, records);
                 if result.is_none() && !is_online {
                     offline.insert(key);
                 }
@@ -119,7 +119,7 @@ impl Controller {
             });
         }
         DirectoryData {
-            id: asked.id,
+            id: requested.id,
             topics,
         }
     }

@@ -124,7 +124,7 @@ impl Controller {
         let config = self.layers.fixed();
         let life_max = config.long("delegation.token.max.lifetime.ms");
         let life = match request.max_lifetime_ms {
-            asked if asked > 0 => asked.min(life_max),
+            requested if requested > 0 => requested.min(life_max),
             _ => life_max,
         };
         let max_timestamp = now.0.saturating_add(life);
@@ -165,7 +165,7 @@ impl Controller {
         check_owner(token, ctx)?;
         let period_max = self.layers.fixed().long("delegation.token.expiry.time.ms");
         let period = match request.renew_period_ms {
-            asked if asked > 0 => asked.min(period_max),
+            requested if requested > 0 => requested.min(period_max),
             _ => period_max,
         };
         let (decision, expiry_timestamp_ms) = expires_at(token, now.0.saturating_add(period));
@@ -232,8 +232,8 @@ fn removal(token_id: &Str) -> Decision {
 }
 
 /// Sets a token's expiry time, limited by its maximum lifetime.
-fn expires_at(token: &DelegationTokenRecord, wanted_ms: i64) -> (Decision, i64) {
-    let expiration_timestamp = wanted_ms.min(token.max_timestamp);
+fn expires_at(token: &DelegationTokenRecord, requested_ms: i64) -> (Decision, i64) {
+    let expiration_timestamp = requested_ms.min(token.max_timestamp);
     let record = DelegationTokenRecord {
         expiration_timestamp,
         ..token.clone()

@@ -117,7 +117,7 @@ pub struct AclFilter<'a> {
 
 impl AclFilter<'_> {
     pub fn matches(&self, acl: &AccessControlEntryRecord) -> bool {
-        let is = |wanted: Option<&str>, text: &Str| wanted.is_none_or(|wanted| *text == *wanted);
+        let is = |expected: Option<&str>, text: &Str| expected.is_none_or(|expected| *text == *expected);
         [ResourceType::Any.code(), acl.resource_type].contains(&self.resource_type.code())
             && [AclOperation::Any.code(), acl.operation].contains(&self.operation.code())
             && [Permission::Any.code(), acl.permission_type].contains(&self.permission.code())
@@ -131,12 +131,12 @@ impl AclFilter<'_> {
         let is_literal = acl.pattern_type == PatternType::Literal.code();
         match (self.pattern_type, self.resource_name) {
             (PatternType::Any | PatternType::Match, None) => true,
-            (PatternType::Any, Some(wanted)) => name == wanted,
+            (PatternType::Any, Some(expected)) => name == expected,
             // Matches every pattern that applies to the name.
-            (PatternType::Match, Some(wanted)) if is_literal => name == wanted || name == WILDCARD,
-            (PatternType::Match, Some(wanted)) => wanted.starts_with(name),
-            (one, wanted) => {
-                one.code() == acl.pattern_type && wanted.is_none_or(|wanted| name == wanted)
+            (PatternType::Match, Some(expected)) if is_literal => name == expected || name == WILDCARD,
+            (PatternType::Match, Some(expected)) => expected.starts_with(name),
+            (one, expected) => {
+                one.code() == acl.pattern_type && expected.is_none_or(|expected| name == expected)
             }
         }
     }
@@ -148,18 +148,18 @@ macro_rules! filter_of {
         impl<'a> TryFrom<&'a $request> for AclFilter<'a> {
             type Error = &'static str;
 
-            fn try_from(asked: &'a $request) -> Result<AclFilter<'a>, &'static str> {
+            fn try_from(request: &'a $request) -> Result<AclFilter<'a>, &'static str> {
                 let (pattern, entry) = ("Unknown patternFilter.", "Unknown entryFilter.");
                 Ok(AclFilter {
-                    resource_type: ResourceType::from_code(asked.resource_type_filter)
+                    resource_type: ResourceType::from_code(request.resource_type_filter)
                         .ok_or(pattern)?,
-                    resource_name: asked.resource_name_filter.as_deref(),
-                    pattern_type: PatternType::from_code(asked.pattern_type_filter)
+                    resource_name: request.resource_name_filter.as_deref(),
+                    pattern_type: PatternType::from_code(request.pattern_type_filter)
                         .ok_or(pattern)?,
-                    principal: asked.principal_filter.as_deref(),
-                    host: asked.host_filter.as_deref(),
-                    operation: AclOperation::from_code(asked.operation).ok_or(entry)?,
-                    permission: Permission::from_code(asked.permission_type).ok_or(entry)?,
+                    principal: request.principal_filter.as_deref(),
+                    host: request.host_filter.as_deref(),
+                    operation: AclOperation::from_code(request.operation).ok_or(entry)?,
+                    permission: Permission::from_code(request.permission_type).ok_or(entry)?,
                 })
             }
         }

@@ -32,7 +32,7 @@ pub(crate) struct ReplicaState {
     /// Whether the replica has acknowledged BeginQuorumEpoch or fetched in this epoch.
     pub acknowledged: bool,
     /// When this observer last requested to become a voter.
-    asked_to_join: Option<Instant>,
+    join_requested_at: Option<Instant>,
 }
 
 impl ReplicaState {
@@ -45,7 +45,7 @@ impl ReplicaState {
             leader_end_at_fetch: None,
             last_fetch_mono: Instant::ZERO,
             acknowledged: false,
-            asked_to_join: None,
+            join_requested_at: None,
         }
     }
 
@@ -271,11 +271,11 @@ impl Leader {
     /// the same within `window`.
     pub fn pair_candidate(&mut self, replica: ReplicaKey, window: Duration, now: Instant) -> bool {
         if let Some(state) = self.observers.get_mut(&replica) {
-            state.asked_to_join = Some(now);
+            state.join_requested_at = Some(now);
         }
         self.observers.values().any(|other| {
             other.key.id != replica.id
-                && other.asked_to_join.is_some_and(|at| now.since(at) < window)
+                && other.join_requested_at.is_some_and(|at| now.since(at) < window)
                 && self.is_caught_up(other.key, now)
         })
     }
@@ -292,7 +292,7 @@ impl Leader {
                 .or_else(|| self.observers.remove(&voter.key))
                 .unwrap_or_else(|| ReplicaState::new(voter.key));
             state.key = voter.key;
-            state.asked_to_join = None;
+            state.join_requested_at = None;
             self.voters.insert(voter.key.id, state);
         }
         for (_, state) in before {

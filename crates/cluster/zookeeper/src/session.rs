@@ -290,14 +290,14 @@ impl Session {
         self.timeout = Duration::from_millis(timeout);
         if self.logs_in {
             self.state = State::Proving { since: now };
-            self.out.push_back(self.asks_for_proof(None));
+            self.out.push_back(self.authenticate_action(None));
             return Ok(());
         }
         self.open(now);
         Ok(())
     }
 
-    fn asks_for_proof(&self, challenge: Option<Vec<u8>>) -> Action {
+    fn authenticate_action(&self, challenge: Option<Vec<u8>>) -> Action {
         let servers = &self.address.servers;
         let host = servers[self.server_index % servers.len()].0.clone();
         Action::Prove(host, challenge)
@@ -326,7 +326,7 @@ impl Session {
             return Err(Malformed("authentication failed"));
         }
         let challenge = from.buffer()?.unwrap_or_default();
-        self.out.push_back(self.asks_for_proof(Some(challenge)));
+        self.out.push_back(self.authenticate_action(Some(challenge)));
         Ok(())
     }
 

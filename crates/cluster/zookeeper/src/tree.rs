@@ -7,12 +7,12 @@ use crate::message::{Response, Mode, Request, Stat};
 pub trait Tree {
     /// # Errors
     /// ZooKeeper's error code, or a timeout, after which the outcome of a change is unknown.
-    fn ask(&mut self, request: Request) -> Result<Response, Code>;
+    fn call(&mut self, request: Request) -> Result<Response, Code>;
 
     /// Sends all requests, pipelined if possible. The responses are in request order.
-    fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Response, Code>> {
-        let asked = requests.into_iter().map(|request| self.ask(request));
-        asked.collect()
+    fn call_all(&mut self, requests: Vec<Request>) -> Vec<Result<Response, Code>> {
+        let responses = requests.into_iter().map(|request| self.call(request));
+        responses.collect()
     }
 
     /// The id of the session that owns ephemeral znodes, or 0 before the first session.
@@ -24,7 +24,7 @@ pub trait Tree {
     /// A node's data, or `None` if it does not exist.
     fn get(&mut self, path: &str) -> Result<Option<(Vec<u8>, Stat)>, Code> {
         let path = path.to_owned();
-        match self.ask(Request::Get { path, watch: false }) {
+        match self.call(Request::Get { path, watch: false }) {
             Ok(Response::Data(data, stat)) => Ok(Some((data.unwrap_or_default(), stat))),
             Err(Code::NoNode) => Ok(None),
             Err(code) => Err(code),
@@ -35,7 +35,7 @@ pub trait Tree {
     /// The names of a node's children; empty if it does not exist.
     fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, Code> {
         let path = path.to_owned();
-        match self.ask(Request::Children { path, watch }) {
+        match self.call(Request::Children { path, watch }) {
             Ok(Response::Children(names, _)) => Ok(names),
             Err(Code::NoNode) => Ok(Vec::new()),
             Err(code) => Err(code),
@@ -45,7 +45,7 @@ pub trait Tree {
 
     fn create(&mut self, path: &str, data: Option<Vec<u8>>, mode: Mode) -> Result<(), Code> {
         let path = path.to_owned();
-        self.ask(Request::Create { path, data, mode }).map(drop)
+        self.call(Request::Create { path, data, mode }).map(drop)
     }
 
     /// Creates an empty persistent node and its parents, unless they exist.

@@ -37,7 +37,7 @@ struct Gather<To> {
     is_large: bool,
 }
 
-/// All shards of one kind that this node leads. Requests enter through [`crate::Request::ask`], and partition events
+/// All shards of one kind that this node leads. Requests enter through [`crate::Request::dispatch`], and partition events
 /// through [`Dispatcher::step`]. The owner performs the effects of [`Dispatcher::poll`] in order. `To` is the destination of a
 /// response. Several fronts can divide the partitions between them ([`Dispatcher::owned_by`]).
 pub struct Dispatcher<S: Shard, To> {
@@ -46,7 +46,7 @@ pub struct Dispatcher<S: Shard, To> {
     handoffs: VecDeque<Handoff<S>>,
     partitions: i32,
     tickets: u64,
-    asked: BTreeMap<u64, ResponseRoute<To>>,
+    pending: BTreeMap<u64, ResponseRoute<To>>,
     gathers: BTreeMap<u64, Gather<To>>,
     /// A reusable buffer. It is empty between calls.
     outputs: Vec<Output<S::Task>>,
@@ -62,7 +62,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             handoffs: VecDeque::new(),
             partitions: partitions.max(1),
             tickets: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             gathers: BTreeMap::new(),
             outputs: Vec::new(),
             effects: VecDeque::new(),
@@ -125,17 +125,17 @@ impl<S: Shard, To> Dispatcher<S, To> {
     }
 
     /// Routes an operation to one shard and responds with its result.
-    pub fn ask<Q: ShardOperation<S>>(&mut self, to: To, shard: i32, operation: Q, now: Now)
+    pub fn dispatch<Q: ShardOperation<S>>(&mut self, to: To, shard: i32, operation: Q, now: Now)
     where
         Q::Output: Response,
     {
         let finish = |outcome| settled::<S, Q>(outcome) as Box<dyn Response>;
-        let asked = ResponseRoute::Whole(to, Box::new(finish));
-        self.route(Some(asked), shard, operation, now);
+        let route = ResponseRoute::Whole(to, Box::new(finish));
+        self.route(Some(route), shard, operation, now);
     }
 
     /// Routes an operation to one shard; `then` builds the response from its result.
-    pub fn ask_then<Q: ShardOperation<S>, A: Response>(
+    pub fn dispatch_then<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
         shard: i32,
@@ -144,13 +144,13 @@ impl<S: Shard, To> Dispatcher<S, To> {
         now: Now,
     ) {
         let finish = |outcome| Box::new(then(*settled::<S, Q>(outcome))) as Box<dyn Response>;
-        let asked = ResponseRoute::Whole(to, Box::new(finish));
-        self.route(Some(asked), shard, operation, now);
+        let route = ResponseRoute::Whole(to, Box::new(finish));
+        self.route(Some(route), shard, operation, now);
     }
 
     /// Routes operations to several shards; `compose` builds one response from their results, which are in the same
     /// order.
-    pub fn ask_each<Q: ShardOperation<S>, A: Response>(
+    pub fn dispatch_each<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
         operations: Vec<(i32, Q)>,
@@ -160,8 +160,8 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.gather(to, operations, compose, false, now);
     }
 
-    /// Like [`Dispatcher::ask_each`], for a slow `compose`. The owner runs it through [`Effect::LargeResponse`].
-    pub fn ask_each_large<Q: ShardOperation<S>, A: Response>(
+    /// Like [`Dispatcher::dispatch_each`], for a slow `compose`. The owner runs it through [`Effect::LargeResponse`].
+    pub fn dispatch_each_large<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
         operations: Vec<(i32, Q)>,
@@ -222,7 +222,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             let ended = Effect::TransactionEnded { to, error };
             return self.effects.push_back(ended);
         }
-        self.asked.insert(ticket, ResponseRoute::Marker(to));
+        self.pending.insert(ticket, ResponseRoute::Marker(to));
         let outputs = &mut self.outputs;
         self.runtime.with(shard, now, outputs, |slot, context| {
             slot.end_transaction(marker, ticket, context)
@@ -232,15 +232,15 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     fn route<Q: ShardOperation<S>>(
         &mut self,
-        asked: Option<ResponseRoute<To>>,
+        route: Option<ResponseRoute<To>>,
         shard: i32,
         operation: Q,
         now: Now,
     ) {
         self.tickets += 1;
         let ticket = self.tickets;
-        if let Some(asked) = asked {
-            self.asked.insert(ticket, asked);
+        if let Some(route) = route {
+            self.pending.insert(ticket, route);
         }
         let to = owner_of(shard, self.owner.count);
         if to != self.owner.index {
@@ -255,7 +255,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         let outputs = &mut self.outputs;
         match self.runtime.availability(shard) {
             Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
-                slot.ask(ticket, operation, context)
+                slot.submit(ticket, operation, context)
             }),
             Err(error) => {
                 let refused = (ticket, Box::new(operation.refused(error)) as _);
@@ -291,7 +291,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
             } => {
                 self.tickets += 1;
                 let ticket = self.tickets;
-                self.asked
+                self.pending
                     .insert(ticket, ResponseRoute::Dispatcher(from, handoff.ticket));
                 // With an outdated number of partitions, the other front may have chosen the wrong one.
                 let available = if partitions == self.partitions {
@@ -302,7 +302,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
                 let outputs = &mut self.outputs;
                 match available {
                     Ok(()) => self.runtime.with(shard, now, outputs, |slot, context| {
-                        operation.ask(slot, ticket, context)
+                        operation.submit(slot, ticket, context)
                     }),
                     Err(error) => {
                         outputs.push(Output::Response((ticket, operation.refusal(error)), Ok(())));
@@ -350,7 +350,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
     }
 
     fn complete(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
-        let (to, response) = match self.asked.remove(&ticket)? {
+        let (to, response) = match self.pending.remove(&ticket)? {
             ResponseRoute::Whole(to, finish) => (to, finish(outcome)),
             ResponseRoute::Part(number, place) => {
                 let gather = self.gathers.get_mut(&number)?;

@@ -134,7 +134,7 @@ macro_rules! any_request {
         })*
 
         impl $requests {
-            pub fn ask<To>(
+            pub fn dispatch<To>(
                 self,
                 dispatcher: &mut $crate::Dispatcher<$shard, To>,
                 to: To,
@@ -143,7 +143,7 @@ macro_rules! any_request {
             ) {
                 match self {
                     $($requests::$name(request) => {
-                        $crate::Request::<$shard>::ask(request, dispatcher, to, context, now)
+                        $crate::Request::<$shard>::dispatch(request, dispatcher, to, context, now)
                     })*
                 }
             }

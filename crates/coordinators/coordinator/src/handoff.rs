@@ -44,7 +44,7 @@ impl<S: Shard> fmt::Debug for Handoff<S> {
 
 /// A type-erased [`ShardOperation`].
 pub(crate) trait AnyOperation<S: Shard>: Send {
-    fn ask(
+    fn submit(
         self: Box<Self>,
         slot: &mut Slot<S>,
         ticket: u64,
@@ -55,13 +55,13 @@ pub(crate) trait AnyOperation<S: Shard>: Send {
 }
 
 impl<S: Shard, Q: ShardOperation<S>> AnyOperation<S> for Q {
-    fn ask(
+    fn submit(
         self: Box<Self>,
         slot: &mut Slot<S>,
         ticket: u64,
         context: &mut Context<'_, S::Task>,
     ) -> Option<Batch> {
-        slot.ask(ticket, *self, context)
+        slot.submit(ticket, *self, context)
     }
 
     fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send> {

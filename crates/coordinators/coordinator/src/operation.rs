@@ -55,7 +55,7 @@ pub trait Request<S: Shard>: Debug + Send + Sized + 'static {
     }
 
     /// Validates the request and routes it to its shards. Exactly one response is sent to `to`.
-    fn ask<To>(self, dispatcher: &mut Dispatcher<S, To>, to: To, context: RequestContext, now: Now);
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<S, To>, to: To, context: RequestContext, now: Now);
 }
 
 /// An operation on one shard.

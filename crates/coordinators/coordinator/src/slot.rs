@@ -4,7 +4,7 @@
 //! # Example
 //!
 //! The shard's log ends at offset 40 and is fully committed. Two OffsetCommit requests arrive, A and B.
-//! 1. The shard handles A and produces one record. [`Slot::ask`] returns it as a batch, and the caller appends it.
+//! 1. The shard handles A and produces one record. [`Slot::submit`] returns it as a batch, and the caller appends it.
 //! 2. B arrives during that append. It is queued, because it must see the state after A.
 //! 3. [`Slot::appended`] reports offset 40. The slot snapshots the committed state, replays A's record, and parks A's
 //!    response until the high watermark is 41. The shard then handles B, whose response will wait for 42.
@@ -193,7 +193,7 @@ impl<S: Shard> Slot<S> {
 
     // Running.
 
-    pub(crate) fn ask<Q: ShardOperation<S>>(
+    pub(crate) fn submit<Q: ShardOperation<S>>(
         &mut self,
         ticket: u64,
         operation: Q,

@@ -13,7 +13,7 @@ pub(crate) type ShardContext<'a> = milena_coordinator::ShardContext<'a, Timer, S
 pub struct StateTask {
     /// The partition of `__consumer_offsets` that the group is in.
     pub shard: i32,
-    pub asked: StateTaskId,
+    pub id: StateTaskId,
     pub group: Str,
     pub partitions: Vec<(TopicIdPartition, StateOperation)>,
 }

@@ -108,7 +108,7 @@ impl World {
         self.carry_out()
     }
 
-    fn ask(
+    fn send(
         &mut self,
         api_version: i16,
         request: impl Request<GroupShard>,
@@ -120,7 +120,7 @@ impl World {
             rights: None,
         };
         let now = self.now();
-        request.ask(&mut self.coordinator, (), context, now);
+        request.dispatch(&mut self.coordinator, (), context, now);
         self.carry_out()
     }
 
@@ -163,7 +163,7 @@ impl World {
             }],
             ..Default::default()
         };
-        let joined = self.ask(3, join);
+        let joined = self.send(3, join);
         let joined: Box<dyn std::any::Any> = match joined {
             Some(response) => response,
             None => self.step(Event::Tick).expect("the time to join is over"),
@@ -175,7 +175,7 @@ impl World {
             member_id: joined.member_id.clone(),
             ..Default::default()
         };
-        self.ask(3, sync).expect("the leader is answered");
+        self.send(3, sync).expect("the leader is answered");
         joined.member_id
     }
 }
@@ -187,11 +187,11 @@ fn allocations(
     request: impl Request<GroupShard> + Clone,
 ) -> usize {
     for _ in 0..20 {
-        world.ask(version, request.clone()).expect("an answer");
+        world.send(version, request.clone()).expect("an answer");
     }
     let again = request.clone();
     let region = Region::new(GLOBAL);
-    let response = world.ask(version, again);
+    let response = world.send(version, again);
     let allocations = region.change().allocations;
     assert!(response.is_some());
     allocations

@@ -9,7 +9,7 @@ use crate::shard::TxnShard;
 use crate::{FENCED_FROM, known_error};
 
 impl Request<TxnShard> for AddOffsetsToTxnRequest {
-    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
         }
@@ -31,6 +31,6 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
                 ..Default::default()
             }
         };
-        dispatcher.ask_then(to, shard, operation, to_response, now);
+        dispatcher.dispatch_then(to, shard, operation, to_response, now);
     }
 }

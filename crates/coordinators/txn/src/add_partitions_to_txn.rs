@@ -23,26 +23,26 @@ use crate::{EPOCH_BUMP_FROM, FENCED_FROM, ShardContext, Write, known_error};
 const BATCHED_FROM: i16 = 4;
 
 impl Request<TxnShard> for AddPartitionsToTxnRequest {
-    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
-        let (mut results, mut asked, mut operations) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut results, mut dispatched, mut operations) = (Vec::new(), Vec::new(), Vec::new());
         for (place, transaction) in transactions(self, version).into_iter().enumerate() {
             let partitions = partitions_of(&transaction.topics);
             let refused = refusal(&transaction, &partitions, &*dispatcher.shared().cluster, version);
             if refused.is_none() {
                 let operation = AddPartitions::new(&transaction, partitions, version);
                 operations.push((dispatcher.shard_of(&operation.id), operation));
-                asked.push((place, transaction));
+                dispatched.push((place, transaction));
             }
             results.push(refused.unwrap_or_default());
         }
         let compose = move |missing: Vec<_>| {
-            for ((place, transaction), missing) in asked.into_iter().zip(missing) {
+            for ((place, transaction), missing) in dispatched.into_iter().zip(missing) {
                 results[place] = result(&transaction, version, |p| verdict(&missing, p));
             }
             build_response(results, version)
         };
-        dispatcher.ask_each(to, operations, compose, now);
+        dispatcher.dispatch_each(to, operations, compose, now);
     }
 }
 

@@ -9,14 +9,14 @@ use crate::shard::{Transactions, TxnShard};
 use crate::{ShardContext, Write};
 
 impl Request<TxnShard> for DescribeTransactionsRequest {
-    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
         let describe = |id: Str| (dispatcher.shard_of(&id), Describe(id.detached()));
         let operations = self.transactional_ids.into_iter().map(describe).collect();
         let compose = |transaction_states| DescribeTransactionsResponse {
             transaction_states,
             ..Default::default()
         };
-        dispatcher.ask_each(to, operations, compose, now);
+        dispatcher.dispatch_each(to, operations, compose, now);
     }
 }
 

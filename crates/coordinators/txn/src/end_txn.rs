@@ -14,7 +14,7 @@ use crate::{EPOCH_BUMP_FROM, FENCED_FROM, ShardContext, Write, known_error};
 const BUMPS_FROM: i16 = 5;
 
 impl Request<TxnShard> for EndTxnRequest {
-    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         if self.transactional_id.is_empty() {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
         }
@@ -44,7 +44,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 ..Default::default()
             },
         };
-        dispatcher.ask_then(to, shard, operation, to_response, now);
+        dispatcher.dispatch_then(to, shard, operation, to_response, now);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{ShardContext, Write, known_error};
 const FENCED_FROM: i16 = 4;
 
 impl Request<TxnShard> for InitProducerIdRequest {
-    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
         let to_response = move |result: Result<Producer, ErrorCode>| match result {
             Ok(producer) => InitProducerIdResponse {
                 producer_id: producer.id,
@@ -31,7 +31,7 @@ impl Request<TxnShard> for InitProducerIdRequest {
         match Init::parse(self, &dispatcher.shared().config) {
             Ok(operation) => {
                 let shard = dispatcher.shard_of(&operation.id);
-                dispatcher.ask_then(to, shard, operation, to_response, now);
+                dispatcher.dispatch_then(to, shard, operation, to_response, now);
             }
             Err(error) => dispatcher.respond(to, to_response(Err(error))),
         }

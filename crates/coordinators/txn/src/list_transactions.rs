@@ -15,7 +15,7 @@ use crate::transaction::Transaction;
 use crate::{ShardContext, Write};
 
 impl Request<TxnShard> for ListTransactionsRequest {
-    fn ask<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, _: RequestContext, now: Now) {
         let (filter, unknown) = match Filter::parse(&self) {
             Ok(parsed) => parsed,
             Err(error) => return dispatcher.respond(to, self.refusal(error)),
@@ -23,7 +23,7 @@ impl Request<TxnShard> for ListTransactionsRequest {
         let list = List(Arc::new(filter));
         let operations = dispatcher.runtime().led().map(|shard| (shard, list.clone()));
         let operations = operations.collect();
-        dispatcher.ask_each(to, operations, |parts| build_response(parts, unknown), now);
+        dispatcher.dispatch_each(to, operations, |parts| build_response(parts, unknown), now);
     }
 }
 

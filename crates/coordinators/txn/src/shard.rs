@@ -106,7 +106,7 @@ impl TxnShard {
     }
 
     /// Gives the owner the task to write the markers of prepared transactions.
-    fn ask_for_markers(&self, ids: Vec<Str>, context: &mut ShardContext<'_>) {
+    fn request_markers(&self, ids: Vec<Str>, context: &mut ShardContext<'_>) {
         for id in ids {
             let transaction = self.transactions.get(&id);
             let Some(transaction) = transaction.filter(|t| t.state.is_prepared()) else {
@@ -204,7 +204,7 @@ impl Shard for TxnShard {
             }
             Timer::Prepared(id) => {
                 if self.is_committed(&id, context) {
-                    self.ask_for_markers(vec![id], context);
+                    self.request_markers(vec![id], context);
                 } else {
                     self.schedule(Timer::Prepared(id), context);
                 }
@@ -221,7 +221,7 @@ impl Shard for TxnShard {
     ) -> Option<Write> {
         let ids = match (after, result) {
             (After::Prepared(ids), Ok(())) => {
-                self.ask_for_markers(ids, context);
+                self.request_markers(ids, context);
                 return None;
             }
             (After::Completed(_), Ok(())) => return None,

@@ -31,8 +31,8 @@ macro_rules! codes {
             /// Parses a user-supplied name, ignoring case and underscores.
             pub fn from_name(name: &str) -> Option<$type> {
                 let plain = |text: &str| text.replace('_', "").to_uppercase();
-                let wanted = plain(name);
-                $type::ALL.iter().copied().find(|known| plain(known.name()) == wanted)
+                let normalized = plain(name);
+                $type::ALL.iter().copied().find(|known| plain(known.name()) == normalized)
             }
         }
 

@@ -110,7 +110,7 @@ impl OwnKey {
     /// # Errors
     /// If the value is invalid for this key.
     pub fn check(&self, value: &str) -> Result<(), Invalid> {
-        let (fits, wanted) = match self.takes {
+        let (fits, expected) = match self.takes {
             Takes::Millis => (
                 millis(value).is_some(),
                 "must be a non-negative number of milliseconds",
@@ -125,7 +125,7 @@ impl OwnKey {
             Ok(())
         } else {
             Err(Invalid(format!(
-                "Invalid value {value} for configuration {}: {wanted}",
+                "Invalid value {value} for configuration {}: {expected}",
                 self.name
             )))
         }

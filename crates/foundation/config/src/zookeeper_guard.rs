@@ -94,16 +94,16 @@ impl ZooKeeperGuard {
 
 /// The errors for unsupported settings in a file.
 pub fn refused(properties: &Properties) -> Vec<Problem> {
-    let asked = REFUSED.iter().filter_map(|(key, why)| {
+    let problems = REFUSED.iter().filter_map(|(key, why)| {
         let value = properties.get(key)?;
-        let is_asked = value.trim().eq_ignore_ascii_case("true");
-        is_asked.then(|| Problem {
+        let is_enabled = value.trim().eq_ignore_ascii_case("true");
+        is_enabled.then(|| Problem {
             key: (*key).to_owned(),
             value: Some(value.to_owned()),
             message: (*why).to_owned(),
         })
     });
-    asked.collect()
+    problems.collect()
 }
 
 #[cfg(test)]

@@ -66,12 +66,12 @@ impl Private {
             // Only root can change a file's owner, but this user may be a member of the group.
             let _ = fchown(file, None, Some(self.group));
         }
-        let wanted = rights(&metadata);
-        if metadata.mode() & 0o777 == wanted {
+        let mode = rights(&metadata);
+        if metadata.mode() & 0o777 == mode {
             // Only the owner may set a file's permissions, and the owner may be another user in the group.
             return Ok(());
         }
-        file.set_permissions(Permissions::from_mode(wanted))
+        file.set_permissions(Permissions::from_mode(mode))
     }
 }
 

@@ -62,14 +62,14 @@ impl BeanQuery {
             let found = all.iter().find(|(known, _)| known == key);
             found.map(|(_, value)| value.clone())
         };
-        let has_wanted = self.properties.iter().all(|(key, wanted)| {
+        let has_required = self.properties.iter().all(|(key, pattern)| {
             let value = of(&name.properties, key);
-            value.map_or(!is_whole, |value| fits(wanted, &value))
+            value.map_or(!is_whole, |value| fits(pattern, &value))
         });
         let mut others = name.properties.iter();
         let has_no_other =
             self.is_open || others.all(|(key, _)| of(&self.properties, key).is_some());
-        fits(&self.domain, &name.domain) && has_wanted && has_no_other
+        fits(&self.domain, &name.domain) && has_required && has_no_other
     }
 }
 
@@ -134,8 +134,8 @@ impl<W: Write> Beans<W> {
 
 impl<W: Write> Sink for Beans<W> {
     fn family(&mut self, family: &Family<'_>) -> bool {
-        let wanted = |bean: &Bean| self.queries.iter().any(|query| query.may_match(bean.name));
-        self.bean = family.bean.filter(wanted);
+        let is_queried = |bean: &Bean| self.queries.iter().any(|query| query.may_match(bean.name));
+        self.bean = family.bean.filter(is_queried);
         self.bean.is_some() && self.done.is_ok()
     }
 
@@ -203,13 +203,13 @@ mod tests {
     #[test]
     fn a_query_is_a_name_or_a_pattern() {
         let name = "kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec,topic=\"a,b\"";
-        let asks = |query: &str| BeanQuery::parse(query).is_some_and(|query| query.matches(name));
+        let matches = |query: &str| BeanQuery::parse(query).is_some_and(|query| query.matches(name));
         for query in [
             "*:*",
             "kafka.*:*,type=Broker*",
             "kafka.server:topic=\"a,b\",name=Bytes??PerSec,type=BrokerTopicMetrics",
         ] {
-            assert!(asks(query), "{query}");
+            assert!(matches(query), "{query}");
         }
         for query in [
             "kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec",
@@ -217,7 +217,7 @@ mod tests {
             "kafka.server:*,partition=1",
             "kafka.server",
         ] {
-            assert!(!asks(query), "{query}");
+            assert!(!matches(query), "{query}");
         }
     }
 

@@ -77,8 +77,8 @@ proptest! {
         let overdrawn = amount / KAFKAS.whole().as_secs_f64();
         prop_assert!(mean <= QUOTA * 1.1 + overdrawn, "{mean} a second");
         // It also gets its full quota, unless it requests less.
-        let asked = amount * 1000.0 / pause as f64;
-        prop_assert!(mean >= QUOTA.min(asked) * 0.8, "{mean} a second of {asked}");
+        let requested = amount * 1000.0 / pause as f64;
+        prop_assert!(mean >= QUOTA.min(requested) * 0.8, "{mean} a second of {requested}");
     }
 }
 

@@ -41,11 +41,11 @@ pub fn static_voters(ports: &[u16]) -> String {
     voters.join(",")
 }
 
-/// Polls until `ask` returns a value, and fails with `what` on timeout.
-pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
+/// Polls until `poll` returns a value, and fails with `what` on timeout.
+pub fn until<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        if let Some(found) = ask() {
+        if let Some(found) = poll() {
             return found;
         }
         assert!(Instant::now() < deadline, "waited in vain: {what}");

@@ -152,7 +152,7 @@ fn retention_deletes_what_is_too_old() {
 }
 
 #[test]
-fn more_in_sync_replicas_than_there_are_cannot_be_asked_for() {
+fn min_insync_replicas_is_capped_at_the_replication_factor() {
     let home = Home::new();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);

@@ -88,16 +88,16 @@ impl Group {
     }
 
     /// Waits until the members have these numbers of partitions.
-    fn settles_at(&mut self, wanted: &[usize]) {
+    fn settles_at(&mut self, expected: &[usize]) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             self.beat();
             let mut has: Vec<usize> = self.members.iter().map(|m| m.owned.len()).collect();
             has.sort_unstable();
-            if has == wanted {
+            if has == expected {
                 return;
             }
-            assert!(Instant::now() < deadline, "{has:?} instead of {wanted:?}");
+            assert!(Instant::now() < deadline, "{has:?} instead of {expected:?}");
             thread::sleep(Duration::from_millis(20));
         }
     }

@@ -31,8 +31,8 @@ impl Topic {
     }
 
     /// Builds a sessionless fetch for pairs of partition and offset.
-    pub fn fetch(&self, wanted: &[(i32, i64)]) -> FetchRequest {
-        let partitions = wanted.iter().map(|(partition, offset)| FetchPartition {
+    pub fn fetch(&self, positions: &[(i32, i64)]) -> FetchRequest {
+        let partitions = positions.iter().map(|(partition, offset)| FetchPartition {
             partition: *partition,
             fetch_offset: *offset,
             partition_max_bytes: 1 << 20,

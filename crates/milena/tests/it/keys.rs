@@ -609,14 +609,14 @@ fn metadata_records(home: &Home) -> String {
 }
 
 #[test]
-fn a_broker_leaves_by_asking_only_where_it_is_to() {
-    for (value, asks) in [("true", true), ("false", false)] {
+fn a_broker_requests_controlled_shutdown_only_if_enabled() {
+    for (value, expected) in [("true", true), ("false", false)] {
         let home = Home::new().with("controlled.shutdown.enable", value);
         home.start().stop();
         let records = metadata_records(&home);
         assert!(records.contains("REGISTER_BROKER_RECORD"), "{records}");
-        let asked = records.contains("\"fenced\":1");
-        assert_eq!(asked, asks, "controlled.shutdown.enable={value}\n{records}");
+        let is_fenced = records.contains("\"fenced\":1");
+        assert_eq!(is_fenced, expected, "controlled.shutdown.enable={value}\n{records}");
     }
 }
 

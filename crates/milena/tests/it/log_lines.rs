@@ -53,7 +53,7 @@ const CHANGES: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn the_log_names_each_change_and_who_has_asked_for_it() {
+fn the_log_names_each_change_and_its_requester() {
     let home = Home::new();
     let node = home.start();
     for (name, flags, line) in CHANGES {

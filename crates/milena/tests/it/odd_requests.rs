@@ -152,8 +152,8 @@ fn a_resource_that_is_altered_twice_is_altered_by_neither() {
         .map(|resource| (resource.resource_name.to_string(), resource.error_code))
         .collect();
     told.sort();
-    let wanted = [("t", INVALID), ("t", INVALID), ("u", 0)];
-    assert_eq!(told, wanted.map(|(name, code)| (name.to_owned(), code)));
+    let expected = [("t", INVALID), ("t", INVALID), ("u", 0)];
+    assert_eq!(told, expected.map(|(name, code)| (name.to_owned(), code)));
 }
 
 #[test]

@@ -160,13 +160,13 @@ fn scram_credentials_are_kept_and_described() {
         salt: b"salt"[..].into(),
         salted_password: b"salted"[..].into(),
     };
-    for wanted in [
+    for credential in [
         upsertion("alice", 1, 4096),
         upsertion("alice", 2, 8192),
         upsertion("bob", 2, 4096),
     ] {
         let request = AlterUserScramCredentialsRequest {
-            upsertions: vec![wanted],
+            upsertions: vec![credential],
             ..AlterUserScramCredentialsRequest::default()
         };
         assert_eq!(wire.call(&request, 0).results[0].error_code, 0);

@@ -104,7 +104,7 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
     let mut ends = [0; 3];
     let mut lives = 0;
     for (clean, waits) in [(true, false), (false, false), (true, true), (false, true)] {
-        for asked in 0..topics.len() {
+        for index in 0..topics.len() {
             let logged = home.log().len();
             let node = home.start();
             let mut wire = Wire::connect(&node.address);
@@ -113,9 +113,9 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
                     wire.create_topic(topic, 1, &[]);
                 }
             }
-            let response = wire.produce(topics[asked], batch(&[b"x"], NOW, Codec::NONE), -1);
-            assert_eq!((response.error_code, response.base_offset), (0, ends[asked]));
-            ends[asked] += 1;
+            let response = wire.produce(topics[index], batch(&[b"x"], NOW, Codec::NONE), -1);
+            assert_eq!((response.error_code, response.base_offset), (0, ends[index]));
+            ends[index] += 1;
             if waits {
                 let is_open = || home.log()[logged..].contains("all logs are open");
                 home.within(TIMEOUT, "the rest is opened", is_open);

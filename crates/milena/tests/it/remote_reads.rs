@@ -174,7 +174,7 @@ fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
         .map(|topic| fetch_request(&mut wire, topic, 0, 0).topics.remove(0))
         .to_vec();
     (request.session_epoch, request.max_bytes) = (0, 2_000);
-    let wanted = request.topics.clone();
+    let requested = request.topics.clone();
     let mut read = [const { Vec::new() }; 4];
     until("all records", || {
         let response = wire.call(&request, 17);
@@ -183,9 +183,9 @@ fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
             (response.session_id, request.session_epoch + 1);
         request.topics.clear();
         for topic in &response.responses {
-            let at = wanted
+            let at = requested
                 .iter()
-                .position(|wanted| wanted.topic_id == topic.topic_id)
+                .position(|requested| requested.topic_id == topic.topic_id)
                 .unwrap();
             assert_ne!(
                 topic.partitions[0].error_code,
@@ -201,7 +201,7 @@ fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
                 );
             }
             read[at].extend(values(&data));
-            request.topics.push(wanted[at].clone());
+            request.topics.push(requested[at].clone());
             request.topics.last_mut().unwrap().partitions[0].fetch_offset = read[at].len() as i64;
         }
         [0, 1, 3]

@@ -18,7 +18,7 @@ const DURATION_MAX: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Sends requests until the test ends. A missing response exits the loop, so that the count stops advancing.
-fn keep_asking(address: &str, responses: &AtomicU64, has_ended: &AtomicBool) {
+fn send_requests(address: &str, responses: &AtomicU64, has_ended: &AtomicBool) {
     let mut wire = Wire::connect(address);
     while !has_ended.load(Ordering::Relaxed) && wire.try_call(&api_versions(), 3).is_some() {
         responses.fetch_add(1, Ordering::Relaxed);
@@ -61,7 +61,7 @@ fn every_connection_is_served_after_slow_requests() {
     thread::scope(|scope| {
         let _ends = EndsClients(&has_ended);
         for count in &responses {
-            scope.spawn(|| keep_asking(&node.address, count, &has_ended));
+            scope.spawn(|| send_requests(&node.address, count, &has_ended));
         }
         let deadline = Instant::now() + DURATION_MAX;
         for round in (0..ROUNDS_MAX).take_while(|_| Instant::now() < deadline) {

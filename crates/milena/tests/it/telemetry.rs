@@ -115,7 +115,7 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
     let producer: ThreadedProducer<DefaultProducerContext> = config.create().expect("a producer");
     let consumer: BaseConsumer = config.create().expect("a consumer");
     consumer.subscribe(&["orders"]).expect("it subscribes");
-    let wanted = [
+    let expected = [
         "kafka_client_producer_connection_creation_total",
         "kafka_client_consumer_connection_creation_total",
         "kafka_server_client_metrics_instance_count",
@@ -131,7 +131,7 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
         let (head, body) = requests.recv_timeout(left).expect("a request");
         assert!(head.starts_with("post /v1/metrics http/1.1\r\n"), "{head}");
         assert!(head.contains("api-key: not for all\r\n"), "{head}");
-        if wanted.iter().all(|text| has(&body, text)) {
+        if expected.iter().all(|text| has(&body, text)) {
             break;
         }
     }

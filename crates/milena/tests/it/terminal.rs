@@ -164,12 +164,12 @@ const COMPLETED: &[(&str, &str)] = &[
 
 #[test]
 fn bash_completes_flags_and_their_values() {
-    let asks = r#"source <("$MILENA" completion bash)
+    let script = r#"source <("$MILENA" completion bash)
 while read -r line; do
     COMP_WORDS=($line) COMP_CWORD=$((${#COMP_WORDS[@]} - 1)); _milena; echo "${COMPREPLY[*]}"
 done"#;
     let mut child = Command::new("bash")
-        .args(["-c", asks])
+        .args(["-c", script])
         .env("MILENA", env!("CARGO_BIN_EXE_milena"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -182,6 +182,6 @@ done"#;
     drop(typed);
     let output = child.wait_with_output().expect("it is our child");
     let completed = String::from_utf8(output.stdout).expect("text");
-    let wanted: Vec<&str> = COMPLETED.iter().map(|(_, words)| *words).collect();
-    assert_eq!(completed.lines().collect::<Vec<_>>(), wanted);
+    let expected: Vec<&str> = COMPLETED.iter().map(|(_, words)| *words).collect();
+    assert_eq!(completed.lines().collect::<Vec<_>>(), expected);
 }

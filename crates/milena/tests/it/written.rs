@@ -29,8 +29,8 @@ const STARTS: &str = "log-start-offset-checkpoint";
 /// The checkpointed offset of a topic's partition 0, or 0 if it has none.
 fn noted(home: &Home, file: &str, topic: &str) -> i64 {
     let text = fs::read_to_string(home.data().join(file)).unwrap_or_default();
-    let wanted = format!("{topic} 0 ");
-    let offset = text.lines().find_map(|line| line.strip_prefix(&wanted));
+    let prefix = format!("{topic} 0 ");
+    let offset = text.lines().find_map(|line| line.strip_prefix(&prefix));
     offset.map_or(0, |offset| offset.parse().expect("an offset"))
 }
 

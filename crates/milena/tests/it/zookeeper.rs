@@ -160,7 +160,7 @@ fn a_zookeeper_is_a_phone_book() {
         data: None,
         mode: Mode::Persistent,
     };
-    other.ask(session, &request).expect("it is made");
+    other.call(session, &request).expect("it is made");
     drop(other);
     let is_said = |home: &Home| home.log().contains("not read: strange.");
     until("the stranger is removed and named", || {
@@ -271,7 +271,7 @@ fn a_dry_run_states_the_limit_of_a_small_cluster() {
     for (path, data) in [("/cluster", None), ("/cluster/id", cluster_id)] {
         let (path, mode) = (path.to_owned(), Mode::Persistent);
         let request = Request::Create { path, data, mode };
-        old.ask(session, &request).expect("it is created");
+        old.call(session, &request).expect("it is created");
     }
     drop(old);
     let home = Home::unformatted();

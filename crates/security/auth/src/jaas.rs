@@ -287,10 +287,10 @@ impl Tokens {
         }
     }
 
-    fn symbol(&mut self, wanted: char) -> Result<Range<usize>, Expected> {
+    fn symbol(&mut self, expected: char) -> Result<Range<usize>, Expected> {
         match self.rest.pop() {
-            Some((Token::Symbol(symbol), at)) if symbol == wanted => Ok(at),
-            _ => Err(Expected::Symbol(wanted)),
+            Some((Token::Symbol(symbol), at)) if symbol == expected => Ok(at),
+            _ => Err(Expected::Symbol(expected)),
         }
     }
 

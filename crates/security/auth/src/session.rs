@@ -387,7 +387,7 @@ impl Login {
         };
         let exchange = if again && state.mechanism != mechanism {
             Box::new(OtherMechanism {
-                asked: mechanism.to_owned(),
+                requested: mechanism.to_owned(),
                 before: state.mechanism.clone(),
             })
         } else {
@@ -446,15 +446,15 @@ impl State {
 
 /// A re-authentication with a different mechanism. It fails at the client's next message.
 struct OtherMechanism {
-    asked: String,
+    requested: String,
     before: String,
 }
 
 impl Exchange for OtherMechanism {
     fn step(&mut self, _: &[u8], _: &Known<'_>) -> Result<Step, Failure> {
-        let OtherMechanism { asked, before } = self;
+        let OtherMechanism { requested, before } = self;
         Err(Failure::told(format!(
-            "SASL mechanism '{asked}' requested by client is not supported for re-authentication of mechanism '{before}'"
+            "SASL mechanism '{requested}' requested by client is not supported for re-authentication of mechanism '{before}'"
         )))
     }
 }

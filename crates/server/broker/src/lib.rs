@@ -37,19 +37,19 @@ pub use counts::Counts;
 pub use counts::certificates::ShownCertificate;
 pub use counts::machine::{ListenerTraffic, Machine, Process};
 pub use counts::requests::{RequestCounts, RequestKind, Timing, Took};
-pub use events::ask::{Ask, Client, Needs, QuorumRequest, Then};
+pub use events::controller_call::{ControllerCall, Client, Needs, QuorumRequest, Then};
 pub use events::caller::{
     Amends, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
 };
 pub use events::coordinators::{
-    CoordinatorEvent, Deferred, GroupsKind, Large, MarkerAsker, TxnKind,
+    CoordinatorEvent, Deferred, GroupsKind, Large, MarkerCallback, TxnKind,
 };
 pub use events::mailbox::{Mailbox, Post};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
 };
 pub use events::peers::{
-    RawResponse, AskedBy, Asker, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
+    RawResponse, ReturnAddress, Requester, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
 };
 pub use events::replication::{CatchUpEvent, FollowersEvent, Following, InSyncEvent};
 pub use events::reply::{ConnectionId, Enveloped, Outbox, Reply, ReplyTo};

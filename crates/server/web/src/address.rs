@@ -29,15 +29,15 @@ impl FromStr for Address {
                 return Err(format!("{scheme}:// is neither http:// nor https://"));
             }
         };
-        let wanted = || format!("{text:?} is not host:port, http://host:port or https://host:port");
+        let invalid = || format!("{text:?} is not host:port, http://host:port or https://host:port");
         let (host, port) = rest
             .trim_end_matches('/')
             .rsplit_once(':')
-            .ok_or_else(wanted)?;
-        let port = port.parse().map_err(|_| wanted())?;
+            .ok_or_else(invalid)?;
+        let port = port.parse().map_err(|_| invalid())?;
         let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         if bare.is_none() && host.contains([':', '/', '@', '[', ']', ' ']) {
-            return Err(wanted());
+            return Err(invalid());
         }
         let host = bare.unwrap_or(host).to_owned();
         Ok(Address { host, port, tls })

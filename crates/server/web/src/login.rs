@@ -51,9 +51,9 @@ impl Login {
         if self.is_shown_by(shown) {
             return Ok(());
         }
-        let asked = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
+        let challenge = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
         let refused = Response::text(401, "This page requires a password or a token.");
-        Err(refused.with("www-authenticate", &asked))
+        Err(refused.with("www-authenticate", &challenge))
     }
 
     fn is_shown_by(&self, authorization: &str) -> bool {

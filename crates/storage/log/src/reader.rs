@@ -258,8 +258,8 @@ impl LogReader {
                 continue;
             }
             let scan = self.checked(segment.scan_for_timestamp(timestamp, start))?;
-            let wanted = |at: Timestamp, offset: Offset| at >= timestamp && offset >= start;
-            let found = self.find_record(segment, scan, timestamp, wanted)?;
+            let is_match = |at: Timestamp, offset: Offset| at >= timestamp && offset >= start;
+            let found = self.find_record(segment, scan, timestamp, is_match)?;
             if found.is_some() {
                 return Ok(found);
             }
@@ -289,19 +289,19 @@ impl LogReader {
         self.find_record(segment, scan, timestamp, |at, _| at == timestamp)
     }
 
-    /// The first record that is `wanted`, in a batch whose largest timestamp is at least `timestamp`.
+    /// The first record that is `is_match`, in a batch whose largest timestamp is at least `timestamp`.
     fn find_record(
         &self,
         segment: &Segment,
         mut scan: Scan<SmallWindow>,
         timestamp: Timestamp,
-        wanted: impl Fn(Timestamp, Offset) -> bool,
+        is_match: impl Fn(Timestamp, Offset) -> bool,
     ) -> Result<Option<FoundOffset>, ReadError> {
         while let Some(batch) = self.checked(scan.next())? {
             if batch.max_timestamp < timestamp {
                 continue;
             }
-            if let Some((at, offset)) = self.record_in(segment, &batch, &wanted)? {
+            if let Some((at, offset)) = self.record_in(segment, &batch, &is_match)? {
                 return Ok(Some(FoundOffset {
                     offset,
                     timestamp: at,
@@ -316,7 +316,7 @@ impl LogReader {
         &self,
         segment: &Segment,
         view: &BatchView,
-        wanted: &impl Fn(Timestamp, Offset) -> bool,
+        is_match: &impl Fn(Timestamp, Offset) -> bool,
     ) -> Result<Option<(Timestamp, Offset)>, ReadError> {
         let file = self.checked(segment.log_file())?;
         let bytes = self.checked(read_batch(&*file, view))?;
@@ -330,7 +330,7 @@ impl LogReader {
         };
         for record in batch.scan(limits) {
             let record = record.map_err(|error| corrupt(&error))?;
-            if wanted(record.timestamp, record.offset) {
+            if is_match(record.timestamp, record.offset) {
                 return Ok(Some((record.timestamp, record.offset)));
             }
         }

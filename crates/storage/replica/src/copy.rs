@@ -100,10 +100,10 @@ pub fn copy_some(
 /// The point from which the copy differs from the log, if the copy has batches that the log does not have.
 fn divergence(from: &LogReader, copy: &Log) -> Option<Divergence> {
     let end = copy.log_end();
-    let asked = copy.reader().latest_epoch();
-    let known = asked.and_then(|asked| from.end_offset_for_epoch(asked));
+    let last_epoch = copy.reader().latest_epoch();
+    let known = last_epoch.and_then(|last_epoch| from.end_offset_for_epoch(last_epoch));
     let (epoch, end_offset) = known.unwrap_or((Epoch::NONE, from.log_end()));
-    let differs = known.is_some() && Some(epoch) != asked || end_offset < end;
+    let differs = known.is_some() && Some(epoch) != last_epoch || end_offset < end;
     differs.then_some(Divergence { epoch, end_offset })
 }
 

@@ -135,7 +135,7 @@ impl Partition {
         }
         let lagging = leader.lagging(lag_max, log_end, now);
         let joining = leader.joining(high_watermark, eligible);
-        let wanted: BTreeSet<BrokerId> = match (lagging.is_empty(), joining) {
+        let new_isr: BTreeSet<BrokerId> = match (lagging.is_empty(), joining) {
             (false, _) => leader
                 .isr
                 .iter()
@@ -149,8 +149,8 @@ impl Partition {
             }
             (true, None) => return None,
         };
-        let proposal = leader.proposal(&wanted);
-        leader.propose(wanted);
+        let proposal = leader.proposal(&new_isr);
+        leader.propose(new_isr);
         Some(proposal)
     }
 

@@ -127,14 +127,14 @@ impl Partition {
         }
     }
 
-    /// The largest leader epoch up to `asked`, and the end offset of that epoch. `None` if the log has no such epoch.
+    /// The largest leader epoch up to `requested`, and the end offset of that epoch. `None` if the log has no such epoch.
     pub fn end_of_epoch(
         &self,
-        asked: Epoch,
+        requested: Epoch,
         current_leader_epoch: i32,
     ) -> Result<Option<(Epoch, Offset)>, ErrorCode> {
         let role = self.leader_for(current_leader_epoch)?;
-        self.unless_epoch_changed(role, Ok(self.reader().end_offset_for_epoch(asked)))
+        self.unless_epoch_changed(role, Ok(self.reader().end_offset_for_epoch(requested)))
     }
 }
 

@@ -86,23 +86,23 @@ impl From<ErrorCode> for ReadRefused {
 
 impl Partition {
     /// Reads without a lock.
-    pub fn read(&self, wanted: PartitionRead) -> Result<ReadResult, ReadRefused> {
-        let role = match wanted.from {
-            ReadFrom::Nearest(_) => self.replica_for(wanted.current_leader_epoch)?,
+    pub fn read(&self, request: PartitionRead) -> Result<ReadResult, ReadRefused> {
+        let role = match request.from {
+            ReadFrom::Nearest(_) => self.replica_for(request.current_leader_epoch)?,
             ReadFrom::Consumer(_) | ReadFrom::Replica => {
-                self.leader_for(wanted.current_leader_epoch)?
+                self.leader_for(request.current_leader_epoch)?
             }
         };
-        self.unless_epoch_changed(role, self.read_log(wanted))
+        self.unless_epoch_changed(role, self.read_log(request))
     }
 
-    fn read_log(&self, wanted: PartitionRead) -> Result<ReadResult, ReadRefused> {
+    fn read_log(&self, request: PartitionRead) -> Result<ReadResult, ReadRefused> {
         let mut result = self.empty_result();
-        if let Some(divergence) = self.divergence(wanted, result.log_start)? {
+        if let Some(divergence) = self.divergence(request, result.log_start)? {
             result.divergence = Some(divergence);
             return Ok(result);
         }
-        self.fill(wanted, &mut result)?;
+        self.fill(request, &mut result)?;
         Ok(result)
     }
 
@@ -110,36 +110,36 @@ impl Partition {
     /// watermark includes this fetch. A fetch that fails or requires truncation is not recorded.
     pub fn read_as_follower(
         &self,
-        wanted: PartitionRead,
+        request: PartitionRead,
         fetch: &FetchNote,
         now: Now,
     ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
-        let role = self.leader_for(wanted.current_leader_epoch)?;
-        let result = self.read_and_record(role.leader_epoch, wanted, fetch, now);
+        let role = self.leader_for(request.current_leader_epoch)?;
+        let result = self.read_and_record(role.leader_epoch, request, fetch, now);
         self.unless_epoch_changed(role, result)
     }
 
     fn read_and_record(
         &self,
         epoch: Epoch,
-        wanted: PartitionRead,
+        request: PartitionRead,
         fetch: &FetchNote,
         now: Now,
     ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
         let mut result = self.empty_result();
-        if let Some(divergence) = self.divergence(wanted, result.log_start)? {
+        if let Some(divergence) = self.divergence(request, result.log_start)? {
             result.divergence = Some(divergence);
             return Ok((result, FollowerFetched::default()));
         }
-        if wanted.offset < result.log_start || wanted.offset > self.reader().log_end() {
+        if request.offset < result.log_start || request.offset > self.reader().log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
-        if self.reader().is_remote(wanted.offset) {
+        if self.reader().is_remote(request.offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
         let noted = self.on_fetch_in(epoch, fetch, now)?;
         let mut result = self.empty_result();
-        self.fill(wanted, &mut result)?;
+        self.fill(request, &mut result)?;
         Ok((result, noted))
     }
 
@@ -157,9 +157,9 @@ impl Partition {
         }
     }
 
-    fn fill(&self, wanted: PartitionRead, result: &mut ReadResult) -> Result<(), ReadRefused> {
+    fn fill(&self, request: PartitionRead, result: &mut ReadResult) -> Result<(), ReadRefused> {
         let reader = self.reader();
-        let isolation = match wanted.from {
+        let isolation = match request.from {
             ReadFrom::Replica => None,
             ReadFrom::Consumer(isolation) | ReadFrom::Nearest(isolation) => Some(isolation),
         };
@@ -172,16 +172,16 @@ impl Partition {
         if committed {
             result.aborted = Some(Vec::new());
         }
-        if wanted.offset < result.log_start || wanted.offset > reader.log_end() {
+        if request.offset < result.log_start || request.offset > reader.log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
-        if wanted.offset >= bound {
+        if request.offset >= bound {
             result.at_bound = true;
             return Ok(());
         }
-        match read_local(&reader, wanted, bound, result) {
+        match read_local(&reader, request, bound, result) {
             // The segment may also have been deleted during the read.
-            Err(ReadError::OutOfRange) if reader.is_remote(wanted.offset) => {
+            Err(ReadError::OutOfRange) if reader.is_remote(request.offset) => {
                 isolation.ok_or(ErrorCode::OffsetMovedToTieredStorage)?;
                 result.remote_bound = Some(bound);
                 Ok(())
@@ -192,22 +192,22 @@ impl Partition {
 
     fn divergence(
         &self,
-        wanted: PartitionRead,
+        request: PartitionRead,
         log_start: Offset,
     ) -> Result<Option<Divergence>, ErrorCode> {
-        if wanted.last_fetched_epoch < 0 {
+        if request.last_fetched_epoch < 0 {
             return Ok(None);
         }
-        let asked = Epoch(wanted.last_fetched_epoch);
-        let found = self.reader().end_offset_for_epoch(asked);
+        let requested = Epoch(request.last_fetched_epoch);
+        let found = self.reader().end_offset_for_epoch(requested);
         let Some((epoch, end_offset)) = found else {
             return Err(ErrorCode::OffsetOutOfRange);
         };
-        if wanted.offset < log_start {
+        if request.offset < log_start {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let unknown = epoch < asked && !planted(Plant::Kip279);
-        let differs = unknown || end_offset < wanted.offset;
+        let unknown = epoch < requested && !planted(Plant::Kip279);
+        let differs = unknown || end_offset < request.offset;
         Ok(differs.then_some(Divergence { epoch, end_offset }))
     }
 }
@@ -215,13 +215,13 @@ impl Partition {
 /// Adds the local batches to `result`, and their aborted transactions if it has a list for them.
 fn read_local(
     reader: &LogReader,
-    wanted: PartitionRead,
+    request: PartitionRead,
     bound: Offset,
     result: &mut ReadResult,
 ) -> Result<(), ReadError> {
-    let slice = reader.read(wanted.offset, wanted.bytes_max, bound, wanted.at_least_one)?;
+    let slice = reader.read(request.offset, request.bytes_max, bound, request.at_least_one)?;
     if result.aborted.is_some() && !slice.is_empty() {
-        let aborted = reader.aborted_in_slice(wanted.offset, &slice)?;
+        let aborted = reader.aborted_in_slice(request.offset, &slice)?;
         let pairs = aborted
             .iter()
             .map(|txn| (txn.producer_id, txn.first_offset));

@@ -52,7 +52,7 @@ pub enum Verification {
     /// The producer's transaction has batches in this partition already.
     NotNeeded,
     /// The caller must verify the transaction with the coordinator, and then append the batch with this guard.
-    Ask(VerificationGuard),
+    Required(VerificationGuard),
 }
 
 /// The verification state of a batch's transaction at append time.
@@ -151,7 +151,7 @@ impl Partition {
         }
         let guard = inner.verifying.begin(producer_id, epoch);
         guard
-            .map(Verification::Ask)
+            .map(Verification::Required)
             .ok_or(ErrorCode::NotEnoughReplicas)
     }
 }

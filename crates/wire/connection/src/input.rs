@@ -73,11 +73,11 @@ impl Input {
     /// The buffer to append received bytes to, with room for a sensible read. The room exceeds what the peer
     /// has sent by at most [`TRUSTED_BYTES_MAX`].
     pub fn buffer(&mut self) -> &mut BytesMut {
-        let (needed, wanted) = self.room();
+        let (needed, desired) = self.room();
         let has_room = self.buffer.capacity() - self.buffer.len() >= needed;
-        if !has_room && !self.buffer.try_reclaim(wanted) {
+        if !has_room && !self.buffer.try_reclaim(desired) {
             // `reserve` would double the allocation and copy the frames that were consumed already.
-            let mut larger = BytesMut::with_capacity(self.buffer.len() + wanted);
+            let mut larger = BytesMut::with_capacity(self.buffer.len() + desired);
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
         }
@@ -106,14 +106,14 @@ impl Input {
 
     /// Chooses the capacity for the next read, after a frame of `length` bytes.
     fn expect_another(&mut self, length: usize) {
-        let wanted = if self.buffer.is_empty() {
+        let desired = if self.buffer.is_empty() {
             // Reserve extra, because a read that fills the buffer is followed by one that returns nothing.
             length + length / 4 + 64
         } else {
             // Requests arrive faster than they are handled.
             READ_AHEAD_BYTES
         };
-        let room = wanted.max(self.read_ahead_bytes / 2);
+        let room = desired.max(self.read_ahead_bytes / 2);
         self.read_ahead_bytes = room.clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES);
     }
 

@@ -196,7 +196,7 @@ pub struct Link<W> {
     /// Calls that were submitted before the peer's versions were known.
     queued: VecDeque<Call<W>>,
     /// Requests in wire order.
-    asked: VecDeque<FramedCall<W>>,
+    in_flight: VecDeque<FramedCall<W>>,
     /// The number of requests at the front that the owner has taken for writing.
     taken: usize,
     next_correlation_id: i32,
@@ -225,7 +225,7 @@ impl<W> Link<W> {
             },
             input: Input::new(options.response_bytes_max),
             queued: VecDeque::new(),
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             taken: 0,
             next_correlation_id: 0,
             to_do: VecDeque::new(),
@@ -248,7 +248,7 @@ impl<W> Link<W> {
     /// Submits a call. If no connection is open, the call waits for one.
     pub fn call(&mut self, call: Call<W>, now: Instant) {
         self.used = Some(now);
-        if self.queued.len() + self.asked.len() < self.options.calls_max {
+        if self.queued.len() + self.in_flight.len() < self.options.calls_max {
             self.queued.push_back(call);
         } else {
             self.complete_call(call.waits, Err(CallError::Overloaded));
@@ -267,15 +267,15 @@ impl<W> Link<W> {
         now: Instant,
     ) -> Result<i16, NotSent> {
         self.used = Some(now);
-        let asked = self.put_call(request, version_max, deadline)?;
-        asked.by = waits.map(By::Caller);
-        Ok(asked.version)
+        let framed = self.put_call(request, version_max, deadline)?;
+        framed.by = waits.map(By::Caller);
+        Ok(framed.version)
     }
 
     /// Reports that the connection is established.
     pub fn connected(&mut self, now: Instant) {
         self.state = State::Connected;
-        self.ask_versions(API_VERSIONS_MAX, now);
+        self.request_versions(API_VERSIONS_MAX, now);
     }
 
     /// The buffer to which received bytes are appended, with room for a sensible read.
@@ -334,14 +334,14 @@ impl<W> Link<W> {
     /// The next frame to write. Call this while the socket is writable.
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
         let logs_in = self.session.as_ref().is_some_and(|s| s.under_way);
-        let next = self.asked.get_mut(self.taken)?;
+        let next = self.in_flight.get_mut(self.taken)?;
         if logs_in && matches!(next.by, Some(By::Caller(_)) | None) {
             return None;
         }
         let frame = std::mem::take(&mut next.frame);
         match next.by {
             Some(_) => self.taken += 1,
-            None => drop(self.asked.remove(self.taken)),
+            None => drop(self.in_flight.remove(self.taken)),
         }
         Some(frame)
     }
@@ -349,7 +349,7 @@ impl<W> Link<W> {
     /// The latest time at which [`Link::poll`] must be called.
     pub fn deadline(&self) -> Instant {
         let queued = self.queued.iter().map(|call| call.deadline);
-        let asked = self.asked.iter().map(|asked| asked.deadline);
+        let in_flight = self.in_flight.iter().map(|in_flight| in_flight.deadline);
         let state = match &self.state {
             State::Closed { until } if !self.queued.is_empty() => *until,
             State::Connecting { until } => *until,
@@ -357,12 +357,12 @@ impl<W> Link<W> {
             State::Closed { .. } | State::Connected => Instant::NEVER,
         };
         let others = [state, self.unused_at()];
-        queued.chain(asked).chain(others).min().expect("two others")
+        queued.chain(in_flight).chain(others).min().expect("two others")
     }
 
     fn unused_at(&self) -> Instant {
         match self.used {
-            Some(at) if self.queued.is_empty() && self.asked.is_empty() => {
+            Some(at) if self.queued.is_empty() && self.in_flight.is_empty() => {
                 at + self.options.unused_max
             }
             _ => Instant::NEVER,
@@ -371,7 +371,7 @@ impl<W> Link<W> {
 
     /// Handles expired deadlines.
     fn on_time(&mut self, now: Instant) {
-        if self.asked.iter().any(|asked| asked.deadline <= now) {
+        if self.in_flight.iter().any(|framed| framed.deadline <= now) {
             return self.close(Closed::Silent, now);
         }
         self.expire_queued(now);
@@ -423,14 +423,14 @@ impl<W> Link<W> {
 
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
     fn end(&mut self, why: CallError, now: Instant) {
-        let asked = self.asked.drain(..).map(|asked| match asked.by {
-            Some(By::Caller(waits)) => (Some(waits), asked.deadline),
-            _ => (None, asked.deadline),
+        let in_flight = self.in_flight.drain(..).map(|in_flight| match in_flight.by {
+            Some(By::Caller(waits)) => (Some(waits), in_flight.deadline),
+            _ => (None, in_flight.deadline),
         });
         let queued = self.queued.drain(..);
         let queued = queued.map(|call| (call.waits, call.deadline));
         self.to_do
-            .extend(asked.chain(queued).filter_map(|(waits, deadline)| {
+            .extend(in_flight.chain(queued).filter_map(|(waits, deadline)| {
                 let is_late = deadline <= now;
                 let why = if is_late { CallError::TimedOut } else { why };
                 Some(Action::Response(waits?, Err(why)))
@@ -455,7 +455,7 @@ impl<W> Link<W> {
             && let Some(call) = self.queued.pop_front()
         {
             match self.put_call(&*call.request, call.version_max, call.deadline) {
-                Ok(asked) => asked.by = call.waits.map(By::Caller),
+                Ok(framed) => framed.by = call.waits.map(By::Caller),
                 Err(_) => self.complete_call(call.waits, Err(CallError::UnsupportedVersion)),
             }
         }
@@ -473,7 +473,7 @@ impl<W> Link<W> {
         };
         let version = versions.common(request.api(), version_max);
         let version = version.ok_or(NotSent::Unsupported)?;
-        self.put(self.asked.len(), request, version, deadline)
+        self.put(self.in_flight.len(), request, version, deadline)
             .map_err(NotSent::Form)
     }
 
@@ -488,15 +488,15 @@ impl<W> Link<W> {
         let correlation_id = self.next_correlation_id;
         let frame = request.frame(version, correlation_id, self.options.client_id.clone())?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let asked = FramedCall {
+        let framed = FramedCall {
             correlation_id,
             version,
             deadline,
             by: None,
             frame,
         };
-        self.asked.insert(place, asked);
-        Ok(&mut self.asked[place])
+        self.in_flight.insert(place, framed);
+        Ok(&mut self.in_flight[place])
     }
 
     /// Delivers a response to its waiter.
@@ -505,7 +505,7 @@ impl<W> Link<W> {
         let Some(got) = call::correlation_id(&frame) else {
             return wrong("it sent a frame without a correlation id".into());
         };
-        match self.asked.front().filter(|_| self.taken > 0) {
+        match self.in_flight.front().filter(|_| self.taken > 0) {
             Some(first) if first.correlation_id == got => {}
             Some(first) => {
                 let expected = first.correlation_id;
@@ -520,20 +520,20 @@ impl<W> Link<W> {
             }
         }
         self.taken -= 1;
-        let asked = self.asked.pop_front().expect("it was just looked at");
-        match asked.by {
+        let framed = self.in_flight.pop_front().expect("it was just looked at");
+        match framed.by {
             Some(By::Caller(waits)) => {
                 self.used = Some(now);
-                self.complete_call(Some(waits), Ok(RawResponse::new(asked.version, frame)));
+                self.complete_call(Some(waits), Ok(RawResponse::new(framed.version, frame)));
                 Ok(())
             }
-            Some(By::Versions) => self.on_versions(asked.version, frame, now),
+            Some(By::Versions) => self.on_versions(framed.version, frame, now),
             Some(By::Handshake) => {
-                let response = decode::<SaslHandshakeRequest>(frame, asked.version)?;
+                let response = decode::<SaslHandshakeRequest>(frame, framed.version)?;
                 self.go_on_with_login(|session| session.on_handshake(&response, now), now)
             }
             Some(By::Authenticate) => {
-                let response = decode::<SaslAuthenticateRequest>(frame, asked.version)?;
+                let response = decode::<SaslAuthenticateRequest>(frame, framed.version)?;
                 self.go_on_with_login(|session| session.on_authenticate(&response, now), now)
             }
             None => Ok(()),
@@ -543,11 +543,11 @@ impl<W> Link<W> {
     /// Queues the link's own request ahead of all unsent calls.
     fn step(&mut self, request: &dyn PeerRequest, version: i16, by: By<W>, now: Instant) {
         let deadline = now + self.options.step_max;
-        let asked = self.put(self.taken, request, version, deadline);
-        asked.expect("a step has a form in every version").by = Some(by);
+        let framed = self.put(self.taken, request, version, deadline);
+        framed.expect("a step has a form in every version").by = Some(by);
     }
 
-    fn ask_versions(&mut self, version: i16, now: Instant) {
+    fn request_versions(&mut self, version: i16, now: Instant) {
         let request = ApiVersionsRequest {
             client_software_name: "milena".into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -566,7 +566,7 @@ impl<W> Link<W> {
             let key = ApiKey::ApiVersions.code();
             let theirs = response.api_keys.iter().find(|api| api.api_key == key);
             let next = theirs.map_or(0, |api| api.max_version.clamp(0, version - 1));
-            self.ask_versions(next, now);
+            self.request_versions(next, now);
             return Ok(());
         }
         let response = decode::<ApiVersionsRequest>(frame, version)?;
@@ -607,7 +607,7 @@ impl<W> Link<W> {
         };
         let version = versions.common(ApiKey::SaslAuthenticate, i16::MAX);
         match next(session).map_err(Closed::Login)? {
-            NextStep::Ask(request) => {
+            NextStep::Send(request) => {
                 let version = version.ok_or_else(|| {
                     Closed::Login("it does not support SASL authentication".into())
                 })?;

@@ -67,7 +67,7 @@ pub(crate) struct Session {
 
 /// The next step after a server message.
 pub(crate) enum NextStep {
-    Ask(SaslAuthenticateRequest),
+    Send(SaslAuthenticateRequest),
     Wait(LoginWork),
     In,
 }
@@ -157,7 +157,7 @@ impl Session {
     pub fn next(&mut self, step: LoginStep) -> NextStep {
         self.waits_until = None;
         match step {
-            LoginStep::Send(auth_bytes) => NextStep::Ask(SaslAuthenticateRequest { auth_bytes }),
+            LoginStep::Send(auth_bytes) => NextStep::Send(SaslAuthenticateRequest { auth_bytes }),
             LoginStep::Wait(work) => NextStep::Wait(work),
             LoginStep::Done => {
                 self.under_way = false;

@@ -8,7 +8,7 @@ pub enum DecodeError {
     /// The input is shorter than declared or required.
     Truncated {
         at: usize,
-        wanted: usize,
+        needed: usize,
         remaining: usize,
     },
     /// Null where the version does not allow it.
@@ -36,11 +36,11 @@ impl fmt::Display for DecodeError {
         match *self {
             DecodeError::Truncated {
                 at,
-                wanted,
+                needed,
                 remaining,
             } => write!(
                 f,
-                "at byte {at}: {wanted} bytes are needed, {remaining} remain"
+                "at byte {at}: {needed} bytes are needed, {remaining} remain"
             ),
             DecodeError::Null { at } => write!(f, "at byte {at}: null in a non-nullable field"),
             DecodeError::Length { at, length } => {

@@ -53,10 +53,10 @@ impl Reader {
     }
 
     #[cold]
-    fn truncated(&self, wanted: usize) -> DecodeError {
+    fn truncated(&self, needed: usize) -> DecodeError {
         DecodeError::Truncated {
             at: self.at,
-            wanted,
+            needed,
             remaining: self.remaining(),
         }
     }

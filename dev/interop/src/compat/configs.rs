@@ -185,12 +185,12 @@ pub fn section(files: &[TextFile]) -> String {
 fn rows(
     scope: Scope,
     tests: &[TestText],
-    is_wanted: impl Fn(&Key) -> bool,
+    is_selected: impl Fn(&Key) -> bool,
 ) -> (usize, Vec<Vec<String>>) {
-    let wanted: Vec<&Key> = keys(scope).iter().filter(|key| is_wanted(key)).collect();
-    let served = wanted.iter().filter(|key| key.support == Support::Served);
+    let selected: Vec<&Key> = keys(scope).iter().filter(|key| is_selected(key)).collect();
+    let served = selected.iter().filter(|key| key.support == Support::Served);
     let row = |key: &&Key| vec![format!("`{}`", key.name), status(key, tests)];
-    (served.count(), wanted.iter().map(row).collect())
+    (served.count(), selected.iter().map(row).collect())
 }
 
 /// Broker keys that prevent startup if they are set.

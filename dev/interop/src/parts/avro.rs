@@ -22,7 +22,7 @@ pub fn run() -> Result<(), String> {
     let pairs: Vec<[String; 2]> = (0..PAIRS)
         .map(|seed| [1, 2].map(|side| generate(seed, side)))
         .collect();
-    let results = ask_java(&java::target_dir().join("interop/avro"), &pairs)?;
+    let results = run_java(&java::target_dir().join("interop/avro"), &pairs)?;
     let rows: Vec<Vec<&str>> = results
         .lines()
         .map(|line| line.split('\t').collect())
@@ -59,7 +59,7 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn ask_java(dir: &Path, pairs: &[[String; 2]]) -> Result<String, String> {
+fn run_java(dir: &Path, pairs: &[[String; 2]]) -> Result<String, String> {
     let failed = |error: std::io::Error| format!("{}: {error}", dir.display());
     let run = |command: &mut Command| {
         let status = command.current_dir(dir).status().map_err(failed)?;

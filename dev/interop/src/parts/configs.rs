@@ -60,7 +60,7 @@ impl Comparer {
         })
     }
 
-    fn ask(&mut self, parts: &[&str], result: &str) -> Result<(), String> {
+    fn compare(&mut self, parts: &[&str], result: &str) -> Result<(), String> {
         let mut line = parts.join("\t");
         line.push('\t');
         line += &escape(result);
@@ -143,7 +143,7 @@ fn configs(pairs: &[(&str, &str)]) -> ConfigValues {
 fn table(comparer: &mut Comparer) -> Result<(), String> {
     for (scope, name) in SCOPES {
         for key in keys(scope).iter().filter(|key| !is_own(key.name)) {
-            comparer.ask(&["key", name, key.name], &row(key))?;
+            comparer.compare(&["key", name, key.name], &row(key))?;
         }
     }
     Ok(())
@@ -242,7 +242,7 @@ fn values(comparer: &mut Comparer) -> Result<(), String> {
                         Ok(value) => format!("ok {}", value.to_text()),
                         Err(invalid) => invalid.0,
                     };
-                    comparer.ask(&[verb, name, key.name, &escape(&text)], &result)?;
+                    comparer.compare(&[verb, name, key.name, &escape(&text)], &result)?;
                 }
             }
         }
@@ -436,7 +436,7 @@ fn checks(comparer: &mut Comparer) -> Result<(), String> {
             Ok(()) => "ok".into(),
             Err(refused) => refused.to_string(),
         };
-        comparer.ask(
+        comparer.compare(
             &["check", kind.name(), name, &pairs(&old), &pairs(&whole)],
             &result,
         )?;
@@ -502,7 +502,7 @@ fn settings(comparer: &mut Comparer) -> Result<(), String> {
             .iter()
             .map(|(key, value)| format!("{key}={value}"))
             .collect();
-        comparer.ask(
+        comparer.compare(
             &[
                 "settings",
                 &pairs(given.iter().copied()),
@@ -703,7 +703,7 @@ fn starts(comparer: &mut Comparer) -> Result<(), String> {
         let properties: Properties = all.iter().map(|(key, value)| (*key, *value)).collect();
         let starts = NodeConfig::from_properties(&properties).is_ok();
         let result = if starts { "starts" } else { "refused" };
-        comparer.ask(&["start", &pairs(all)], result)?;
+        comparer.compare(&["start", &pairs(all)], result)?;
     }
     Ok(())
 }

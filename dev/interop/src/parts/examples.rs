@@ -70,14 +70,14 @@ impl Examples {
         self.with(command, program, words)
     }
 
-    fn says(&self, program: &str, words: &[&str], wanted: &str) -> Result<(), String> {
+    fn says(&self, program: &str, words: &[&str], expected: &str) -> Result<(), String> {
         let output = self.command(program, words).output();
         let said = text(output.map_err(|e| e.to_string())?);
-        if said.contains(wanted) {
+        if said.contains(expected) {
             Ok(())
         } else {
             Err(format!(
-                "{program} {words:?} does not say {wanted:?} but:\n{said}"
+                "{program} {words:?} does not say {expected:?} but:\n{said}"
             ))
         }
     }
@@ -95,14 +95,14 @@ impl Examples {
             ("dead-letters", "? apples: done"),
             ("request-reply", "2000: refused"),
         ];
-        for (name, wanted) in patterns {
+        for (name, expected) in patterns {
             let mut command = Command::new("timeout");
             command.args(["--kill-after=5", "120", "java", "-cp", &jars]);
             command.arg(&source).args([name, &self.place.bootstrap()]);
             let said = text(command.output().map_err(|e| e.to_string())?);
-            if !said.contains(wanted) {
+            if !said.contains(expected) {
                 return Err(format!(
-                    "Queues.java {name} does not say {wanted:?}:\n{said}"
+                    "Queues.java {name} does not say {expected:?}:\n{said}"
                 ));
             }
         }
@@ -266,9 +266,9 @@ impl Background {
         })
     }
 
-    fn says(&self, wanted: &str) -> Result<(), String> {
+    fn says(&self, expected: &str) -> Result<(), String> {
         let said = || fs::read_to_string(&self.said).unwrap_or_default();
-        until(wanted, || said().contains(wanted)).map_err(|why| format!("{why}:\n{}", said()))
+        until(expected, || said().contains(expected)).map_err(|why| format!("{why}:\n{}", said()))
     }
 }
 

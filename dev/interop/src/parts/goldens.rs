@@ -93,10 +93,10 @@ pub fn run() -> Result<(), String> {
 /// Returns the prefixes selected by `GOLDENS`, if it is set, after the setup that all of them need.
 fn chosen() -> Vec<&'static str> {
     let named = std::env::var("GOLDENS").unwrap_or_default();
-    let wanted = |prefix: &&&str| {
+    let is_selected = |prefix: &&&str| {
         named.is_empty() || **prefix == SETUP || named.split(' ').any(|name| name == **prefix)
     };
-    PREFIXES.iter().filter(wanted).copied().collect()
+    PREFIXES.iter().filter(is_selected).copied().collect()
 }
 
 /// Runs every case in both worlds, one after the other.
@@ -130,14 +130,14 @@ fn report(
     let mut found = GoldenResults::default();
     slowest(cases, reference, others);
     for (at, case) in cases.iter().enumerate() {
-        let wanted = reference[at].as_ref().ok_or("no reference")?;
-        let wanted = case.seen(wanted, &masks)?;
+        let expected = reference[at].as_ref().ok_or("no reference")?;
+        let expected = case.seen(expected, &masks)?;
         for (tools, broker, outputs) in others {
             match &outputs[at] {
                 None => found.missing(case.tool()),
                 Some(output) => {
                     let seen = case.seen(output, &masks)?;
-                    found.compare(case, (*tools, *broker), &wanted, &seen);
+                    found.compare(case, (*tools, *broker), &expected, &seen);
                 }
             }
         }
@@ -184,22 +184,22 @@ impl GoldenResults {
         *self.missing.entry(tool.to_owned()).or_default() += 1;
     }
 
-    fn compare(&mut self, case: &Case, who: (Tools, Maker), wanted: &Seen, seen: &Seen) {
+    fn compare(&mut self, case: &Case, who: (Tools, Maker), expected: &Seen, seen: &Seen) {
         let (tools, broker) = who;
         let name = place(case, who);
         let meant = case.differs(tools, broker);
-        if seen == wanted {
+        if seen == expected {
             match meant {
                 None => self.equal += 1,
                 Some(_) => self.wrong.push(format!("{name}: no longer differs")),
             }
         } else if let Some(reason) = meant {
-            let status = cases::status(wanted, seen);
+            let status = cases::status(expected, seen);
             self.meant.push(format!("{name}: {reason}{status}"));
         } else if let Some(reason) = case.not_yet(tools, broker) {
             self.not_yet.push(format!("{name}: {reason}"));
         } else {
-            let difference = cases::difference(wanted, seen);
+            let difference = cases::difference(expected, seen);
             self.wrong
                 .push(format!("{name}\n  {}\n{difference}", case.command));
         }

@@ -139,13 +139,13 @@ impl Kcat {
         }
     }
 
-    fn says(&mut self, wanted: &str, words: &[&str], typed: &str) -> Result<(), String> {
+    fn says(&mut self, expected: &str, words: &[&str], typed: &str) -> Result<(), String> {
         let said = self.run(words, typed)?;
-        if said.contains(wanted) {
+        if said.contains(expected) {
             Ok(())
         } else {
             Err(format!(
-                "kcat {words:?} does not say {wanted:?} but:\n{said}"
+                "kcat {words:?} does not say {expected:?} but:\n{said}"
             ))
         }
     }

@@ -83,7 +83,7 @@ pub fn command(arguments: &[String]) -> Result<(), String> {
 /// The clients' process.
 pub(super) struct Work {
     child: Child,
-    asks: ChildStdin,
+    stdin: ChildStdin,
     tells: BufReader<ChildStdout>,
 }
 
@@ -97,17 +97,17 @@ impl Work {
         let rate = load.records_per_second.to_string();
         let words = [&*bootstrap, PLAIN, IN_TRANSACTIONS, &rate];
         let mut child = java::start_piped("Workload", java::KAFKA, &words)?;
-        let (asks, tells) = (child.stdin.take(), child.stdout.take());
-        let (asks, tells) = asks.zip(tells).ok_or("no pipes")?;
+        let (stdin, tells) = (child.stdin.take(), child.stdout.take());
+        let (stdin, tells) = stdin.zip(tells).ok_or("no pipes")?;
         Ok(Work {
             child,
-            asks,
+            stdin,
             tells: BufReader::new(tells),
         })
     }
 
-    fn ask(&mut self, word: &str) -> Result<String, String> {
-        writeln!(self.asks, "{word}").map_err(|e| format!("the clients are gone: {e}"))?;
+    fn request(&mut self, word: &str) -> Result<String, String> {
+        writeln!(self.stdin, "{word}").map_err(|e| format!("the clients are gone: {e}"))?;
         let mut line = String::new();
         let read = self.tells.read_line(&mut line);
         match read {
@@ -118,14 +118,14 @@ impl Work {
     }
 
     fn progress(&mut self) -> Result<Progress, String> {
-        let line = self.ask("progress")?;
+        let line = self.request("progress")?;
         let number = |name: &str| number(&line, name);
         Ok([number("sent")?, number("committed")?, number("read")?])
     }
 
     /// Stops the clients and returns their summary, or fails if a record was lost or duplicated.
     pub(super) fn end(&mut self) -> Result<String, String> {
-        let line = self.ask("end")?;
+        let line = self.request("end")?;
         for bad in ["failed", "lost", "twice", "unreal", "unread"] {
             if number(&line, bad)? > 0 {
                 return Err(line);
@@ -195,7 +195,7 @@ fn under_work(
         for id in NODES {
             exchange(cluster, work, id, maker, load)?;
             let at = begun.elapsed().as_secs();
-            let line = work.ask("progress")?;
+            let line = work.request("progress")?;
             println!("    {at:>3} s  node {id} is {maker:?} now: {line}");
         }
     }

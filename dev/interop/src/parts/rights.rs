@@ -100,11 +100,11 @@ struct Logins {
 }
 
 impl Node for Logins {
-    fn ask<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
+    fn request_as<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
         let address = &self.addresses[on as usize];
         let place = self.connections.entry((user.to_owned(), on));
         let connection = place.or_insert_with(|| Connection::log_in(address, user));
-        connection.ask(version, request)
+        connection.call(version, request)
     }
 
     fn wait(&mut self) {
@@ -124,15 +124,15 @@ impl Connection {
         limited.and(stream.set_nodelay(true)).expect("options");
         let mut connection = Connection { stream };
         let mechanism = Str::from_static("PLAIN");
-        let handshake = connection.ask(1, &SaslHandshakeRequest { mechanism });
+        let handshake = connection.call(1, &SaslHandshakeRequest { mechanism });
         assert_eq!(handshake.error_code, 0, "{user}: {handshake:?}");
         let auth_bytes = Bytes::from(format!("\0{user}\0{PASSWORD}"));
-        let login = connection.ask(2, &SaslAuthenticateRequest { auth_bytes });
+        let login = connection.call(2, &SaslAuthenticateRequest { auth_bytes });
         assert_eq!(login.error_code, 0, "{user}: {login:?}");
         connection
     }
 
-    fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let bytes = call::encode(request, version, 1, Some("rights".into()));
         let bytes = bytes.expect("a request that can be sent");
         self.stream.write_all(&bytes).expect("it can be sent");

@@ -93,11 +93,11 @@ impl Storm {
             std::io::Read::read_to_string(&mut pipe, &mut said).map_err(|e| e.to_string())?;
         }
         let status = self.child.wait().map_err(|e| e.to_string())?;
-        let wanted = format!("storm: {RECORDS} []");
-        if status.success() && said.trim() == wanted {
+        let expected = format!("storm: {RECORDS} []");
+        if status.success() && said.trim() == expected {
             Ok(())
         } else {
-            Err(format!("{}: {status}, {said}, not {wanted}", self.topic))
+            Err(format!("{}: {status}, {said}, not {expected}", self.topic))
         }
     }
 }

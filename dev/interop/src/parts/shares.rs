@@ -84,10 +84,10 @@ fn killed() -> Result<(), String> {
     server.end(End::Killed)?;
     let server = start(Maker::Milena, &place)?;
     let said = consumers(&place, java::KAFKA, &["drain", "g", "t", "100"])?;
-    let wanted = "drained: 100 0";
-    if said.trim() != wanted {
+    let expected = "drained: 100 0";
+    if said.trim() != expected {
         return Err(format!(
-            "after a kill: {said}, not {wanted}\n{}",
+            "after a kill: {said}, not {expected}\n{}",
             server.said()
         ));
     }

@@ -328,12 +328,12 @@ fn check_records(read: &str) -> Result<(), String> {
 
 fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
     let at = nodes[0].address();
-    let ask = |words: &[&str]| {
+    let run_tool = |words: &[&str]| {
         let there = ["--bootstrap-server", &*at];
         tool(&[&words[..1], &there, &words[1..]].concat())
     };
     wait("all replicas are in sync", || {
-        let topics = ask(&[
+        let topics = run_tool(&[
             "kafka-topics",
             "--describe",
             "--under-replicated-partitions",
@@ -346,14 +346,14 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
         "orders",
         "--from-beginning",
     ];
-    let read = ask(&[
+    let read = run_tool(&[
         &read[..],
         &["--max-messages", "500", "--timeout-ms", "60000"],
     ]
     .concat())?;
     check_records(&read)?;
     wait("eligible leader replicas are on", || {
-        let features = ask(&["kafka-features", "describe"]).unwrap_or_default();
+        let features = run_tool(&["kafka-features", "describe"]).unwrap_or_default();
         let mut lines = features.lines();
         let line = lines.find(|line| line.contains("eligible.leader.replicas.version"));
         line.is_some_and(|line| line.contains("FinalizedVersionLevel: 1"))
@@ -374,7 +374,7 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
             "CurrentVoters",
         ),
     ] {
-        let said = ask(words)?;
+        let said = run_tool(words)?;
         if !said.contains(expected) || said.contains("doomed") {
             return Err(format!("{words:?}: {said}"));
         }

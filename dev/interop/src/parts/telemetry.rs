@@ -89,9 +89,9 @@ fn work(name: &str, bootstrap: &str, flags: &[&str]) -> Result<(), String> {
 
 /// Returns the sum over all clients, which already includes their per-topic values.
 fn value(page: &Page, name: &str) -> f64 {
-    let is_wanted =
+    let is_selected =
         |series: &page::Series| series.name == name && !series.labels.contains_key("topic");
-    let series = page.iter().filter(|(series, _)| is_wanted(series));
+    let series = page.iter().filter(|(series, _)| is_selected(series));
     series.map(|(_, value)| value).sum()
 }
 

@@ -100,7 +100,7 @@ impl Life<'_> {
             "User:bob",
         ];
         let create = [&create[..], &owner].concat();
-        let made = self.ask(tools, "alice", &create)?;
+        let made = self.run_ok(tools, "alice", &create)?;
         let row = made.out.lines().last().unwrap_or_default();
         let words: Vec<&str> = row.split_whitespace().collect();
         let [id, hmac, owned, requested, renewed, ..] = words[..] else {
@@ -184,7 +184,7 @@ impl Life<'_> {
     }
 
     /// Runs a command that must succeed.
-    fn ask(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<Said, String> {
+    fn run_ok(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<Said, String> {
         let client = self.user(user)?;
         let said = self.run(tools, "kafka-delegation-tokens", &client, words)?;
         match said.status {

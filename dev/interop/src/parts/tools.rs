@@ -218,11 +218,11 @@ fn in_order(text: &str) -> Vec<&str> {
     lines
 }
 
-fn expect(line: &str, said: &str, wanted: &str) -> Result<(), String> {
-    if said.lines().any(|said| said == wanted) {
+fn expect(line: &str, said: &str, expected: &str) -> Result<(), String> {
+    if said.lines().any(|said| said == expected) {
         Ok(())
     } else {
-        Err(format!("{line}\ndoes not say {wanted:?} but:\n{said}"))
+        Err(format!("{line}\ndoes not say {expected:?} but:\n{said}"))
     }
 }
 

@@ -48,12 +48,12 @@ impl Clients {
     }
 
     /// Runs a command and checks its reply.
-    fn expect(&mut self, command: &str, wanted: &str) -> Result<(), String> {
+    fn expect(&mut self, command: &str, expected: &str) -> Result<(), String> {
         let said = self.say(command)?;
-        if said == wanted {
+        if said == expected {
             Ok(())
         } else {
-            Err(format!("{command}: {said:?} instead of {wanted:?}"))
+            Err(format!("{command}: {said:?} instead of {expected:?}"))
         }
     }
 

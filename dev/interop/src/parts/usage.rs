@@ -31,11 +31,11 @@ pub fn run() -> Result<(), String> {
     ];
     for (program, runtime) in programs {
         let start = |broker: &Broker| broker.program(runtime, program, &modules);
-        let (wanted, said) = (start(&theirs)?, start(&ours)?);
-        let (wanted, said) = (said_by(wanted)?, said_by(said)?);
-        if said != wanted {
+        let (expected, said) = (start(&theirs)?, start(&ours)?);
+        let (expected, said) = (said_by(expected)?, said_by(said)?);
+        if said != expected {
             return Err(format!(
-                "{program} says of Apache Kafka\n{wanted}\nand of Milena\n{said}\n-- it said:\n{}",
+                "{program} says of Apache Kafka\n{expected}\nand of Milena\n{said}\n-- it said:\n{}",
                 ours.server.said()
             ));
         }

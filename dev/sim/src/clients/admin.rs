@@ -81,7 +81,7 @@ const COMES_WITHIN: Time = 20 * SECOND;
 
 /// An admin operation.
 #[derive(Clone, Debug)]
-pub enum Wish {
+pub enum AdminOp {
     /// Runs before any topic exists, so that every leader has the config.
     ConfigureShareGroup(&'static str, &'static str),
     Create(NewTopic),
@@ -108,8 +108,8 @@ pub enum Wish {
 /// An administrator.
 pub struct Admin {
     brokers: Vec<usize>,
-    wishes: VecDeque<Wish>,
-    asked: bool,
+    ops: VecDeque<AdminOp>,
+    in_flight: bool,
     /// No topic is deleted before this time. An unanswered request may still arrive, and must not affect a recreated
     /// topic.
     deletes_after: Time,
@@ -121,11 +121,11 @@ impl Admin {
     pub fn new(brokers: Vec<usize>, shape: &Shape) -> Admin {
         Admin {
             brokers,
-            wishes: jobs::group_settings(shape)
-                .map(|(key, value)| Wish::ConfigureShareGroup(key, value))
-                .chain(topics(shape).into_iter().map(Wish::Create))
+            ops: jobs::group_settings(shape)
+                .map(|(key, value)| AdminOp::ConfigureShareGroup(key, value))
+                .chain(topics(shape).into_iter().map(AdminOp::Create))
                 .collect(),
-            asked: false,
+            in_flight: false,
             deletes_after: 0,
             wake: 0,
             done: 0,
@@ -133,20 +133,20 @@ impl Admin {
     }
 
     /// Whether an operation has completed or was abandoned.
-    fn is_done(&mut self, wish: &Wish, response: Option<RawResponse>, cx: &mut Cx<'_>) -> bool {
+    fn is_done(&mut self, op: &AdminOp, response: Option<RawResponse>, cx: &mut Cx<'_>) -> bool {
         let has_response = response.is_some();
-        let code = response.and_then(|response| code_of(wish, response));
+        let code = response.and_then(|response| code_of(op, response));
         if code != Some(ErrorCode::None) {
-            cx.note(format!("{wish:?}: {code:?}"));
+            cx.note(format!("{op:?}: {code:?}"));
         }
-        match wish {
+        match op {
             // Topic creation and deletion are always retried.
-            Wish::Create(..) => {
+            AdminOp::Create(..) => {
                 matches!(code, Some(ErrorCode::None | ErrorCode::TopicAlreadyExists))
             }
-            Wish::Delete(..) => matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId)),
-            Wish::ConfigureShareGroup(..) => code == Some(ErrorCode::None),
-            Wish::Trim(..) | Wish::Configure(..) => {
+            AdminOp::Delete(..) => matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId)),
+            AdminOp::ConfigureShareGroup(..) => code == Some(ErrorCode::None),
+            AdminOp::Trim(..) | AdminOp::Configure(..) => {
                 if !has_response {
                     self.deletes_after = cx.now + COMES_WITHIN;
                 }
@@ -164,61 +164,61 @@ pub fn topic_name(at: usize) -> String {
 impl Actor for Admin {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.wake = cx.now + AGAIN;
-        if self.asked {
+        if self.in_flight {
             return Ok(());
         }
-        let waits = |wish: &&Wish| matches!(wish, Wish::Delete(..)) && cx.now < self.deletes_after;
-        let Some(wish) = self.wishes.front().filter(|wish| !waits(wish)) else {
+        let waits = |op: &&AdminOp| matches!(op, AdminOp::Delete(..)) && cx.now < self.deletes_after;
+        let Some(op) = self.ops.front().filter(|op| !waits(op)) else {
             return Ok(());
         };
-        self.asked = true;
+        self.in_flight = true;
         let (node, tag) = (cx.any(&self.brokers), self.done);
-        match wish {
-            Wish::Create(topic) => cx.ask(node, orders::creation(topic), 7, tag),
-            Wish::Delete(topic_id) => cx.ask(node, orders::deletion(*topic_id), 6, tag),
-            Wish::Trim(leader, name, offset) => {
+        match op {
+            AdminOp::Create(topic) => cx.send(node, orders::creation(topic), 7, tag),
+            AdminOp::Delete(topic_id) => cx.send(node, orders::deletion(*topic_id), 6, tag),
+            AdminOp::Trim(leader, name, offset) => {
                 let request = orders::trimming(&name.topic, name.partition, *offset);
-                cx.ask(*leader, request, 2, tag);
+                cx.send(*leader, request, 2, tag);
             }
-            Wish::Configure(topic, key, value) => {
-                cx.ask(node, orders::setting(topic, key, value), 1, tag);
+            AdminOp::Configure(topic, key, value) => {
+                cx.send(node, orders::setting(topic, key, value), 1, tag);
             }
-            Wish::ConfigureShareGroup(key, value) => {
-                cx.ask(node, orders::group_setting(SHARE_GROUP, key, value), 1, tag);
+            AdminOp::ConfigureShareGroup(key, value) => {
+                cx.send(node, orders::group_setting(SHARE_GROUP, key, value), 1, tag);
             }
-            Wish::Grow(topic, count) => cx.ask(node, orders::growth(topic, *count), 3, tag),
-            Wish::Elect => cx.ask(node, orders::election(), 2, tag),
-            Wish::Permit { may_see: true } => cx.ask(node, orders::permission(), 3, tag),
-            Wish::Permit { may_see: false } => cx.ask(node, orders::no_permission(), 3, tag),
-            Wish::Reassign(topic, partition, replicas) => {
-                cx.ask(node, orders::order(topic, *partition, replicas), 0, tag);
+            AdminOp::Grow(topic, count) => cx.send(node, orders::growth(topic, *count), 3, tag),
+            AdminOp::Elect => cx.send(node, orders::election(), 2, tag),
+            AdminOp::Permit { may_see: true } => cx.send(node, orders::permission(), 3, tag),
+            AdminOp::Permit { may_see: false } => cx.send(node, orders::no_permission(), 3, tag),
+            AdminOp::Reassign(topic, partition, replicas) => {
+                cx.send(node, orders::order(topic, *partition, replicas), 0, tag);
             }
-            Wish::AddVoter(id, directory) => {
-                cx.ask(node, orders::added(*id, *directory), 0, tag);
+            AdminOp::AddVoter(id, directory) => {
+                cx.send(node, orders::added(*id, *directory), 0, tag);
             }
-            Wish::RemoveVoter(id, directory) => {
-                cx.ask(node, orders::removed(*id, *directory), 0, tag);
+            AdminOp::RemoveVoter(id, directory) => {
+                cx.send(node, orders::removed(*id, *directory), 0, tag);
             }
-            Wish::Move(node, name, path) => cx.ask(*node, orders::to_dir(name, path), 2, tag),
+            AdminOp::Move(node, name, path) => cx.send(*node, orders::to_dir(name, path), 2, tag),
         }
         Ok(())
     }
 
     fn on_response(&mut self, _: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
-        self.asked = false;
-        let Some(wish) = self.wishes.pop_front() else {
+        self.in_flight = false;
+        let Some(op) = self.ops.pop_front() else {
             return Ok(());
         };
-        if self.is_done(&wish, response, cx) {
+        if self.is_done(&op, response, cx) {
             self.done += 1;
         } else {
-            self.wishes.push_front(wish);
+            self.ops.push_front(op);
         }
         Ok(())
     }
 
-    fn wish(&mut self, wish: Wish) {
-        self.wishes.push_back(wish);
+    fn enqueue_admin_op(&mut self, op: AdminOp) {
+        self.ops.push_back(op);
     }
 
     fn wakes_at(&self) -> Time {
@@ -226,7 +226,7 @@ impl Actor for Admin {
     }
 
     fn unfinished(&self, _: &PartitionChecks) -> Option<String> {
-        let left = self.wishes.len();
+        let left = self.ops.len();
         (left > 0).then(|| format!("{left} wishes of the administrator are open"))
     }
 
@@ -236,26 +236,26 @@ impl Actor for Admin {
 }
 
 /// The operation's error code, or `None` if it is unknown.
-fn code_of(wish: &Wish, response: RawResponse) -> Option<ErrorCode> {
-    let code = match wish {
-        Wish::Create(..) => {
+fn code_of(op: &AdminOp, response: RawResponse) -> Option<ErrorCode> {
+    let code = match op {
+        AdminOp::Create(..) => {
             let said = response.decode::<CreateTopicsRequest>().ok()?;
             said.topics.first()?.error_code
         }
-        Wish::Delete(..) => {
+        AdminOp::Delete(..) => {
             let said = response.decode::<DeleteTopicsRequest>().ok()?;
             said.responses.first()?.error_code
         }
-        Wish::Trim(..) => {
+        AdminOp::Trim(..) => {
             let said = response.decode::<DeleteRecordsRequest>().ok()?;
             said.topics.first()?.partitions.first()?.error_code
         }
-        Wish::ConfigureShareGroup(..) => {
+        AdminOp::ConfigureShareGroup(..) => {
             let said = response.decode::<IncrementalAlterConfigsRequest>().ok()?;
             said.responses.first()?.error_code
         }
-        Wish::AddVoter(..) => response.decode::<AddRaftVoterRequest>().ok()?.error_code,
-        Wish::RemoveVoter(..) => response.decode::<RemoveRaftVoterRequest>().ok()?.error_code,
+        AdminOp::AddVoter(..) => response.decode::<AddRaftVoterRequest>().ok()?.error_code,
+        AdminOp::RemoveVoter(..) => response.decode::<RemoveRaftVoterRequest>().ok()?.error_code,
         _ => 0,
     };
     ErrorCode::from_code(code)

@@ -75,7 +75,7 @@ impl ClassicMember {
         }
     }
 
-    pub fn ask(&mut self, node: usize, tag: u64, view: &View, cx: &mut Cx<'_>) {
+    pub fn send_next(&mut self, node: usize, tag: u64, view: &View, cx: &mut Cx<'_>) {
         if self.step == Step::Beat {
             let known = view.partitions_of(&self.topics).len();
             if self.shared.is_some_and(|shared| shared != known) {
@@ -86,7 +86,7 @@ impl ClassicMember {
         }
         let (group_id, member_id) = (self.group.clone(), self.member.clone());
         match &self.step {
-            Step::Join => cx.ask(node, self.join(), 9, tag),
+            Step::Join => cx.send(node, self.join(), 9, tag),
             Step::Sync(shares) => {
                 let shares = shares.iter().cloned();
                 let share = |(member_id, assignment)| SyncGroupRequestAssignment {
@@ -102,7 +102,7 @@ impl ClassicMember {
                     assignments: shares.map(share).collect(),
                     ..SyncGroupRequest::default()
                 };
-                cx.ask(node, request, 5, tag);
+                cx.send(node, request, 5, tag);
             }
             Step::Beat => {
                 let request = HeartbeatRequest {
@@ -111,7 +111,7 @@ impl ClassicMember {
                     member_id,
                     ..HeartbeatRequest::default()
                 };
-                cx.ask(node, request, 4, tag);
+                cx.send(node, request, 4, tag);
             }
             Step::Leave => {
                 let member = MemberIdentity {
@@ -123,7 +123,7 @@ impl ClassicMember {
                     members: vec![member],
                     ..LeaveGroupRequest::default()
                 };
-                cx.ask(node, request, 5, tag);
+                cx.send(node, request, 5, tag);
             }
         }
     }

@@ -19,7 +19,7 @@ pub struct Consumer {
     view: View,
     reader: Reader,
     /// The target node and send time of each in-flight request, by tag.
-    asked: BTreeMap<u64, (usize, Time)>,
+    in_flight: BTreeMap<u64, (usize, Time)>,
     next_tag: u64,
     wake: Time,
     polls: Vec<Op>,
@@ -36,7 +36,7 @@ impl Consumer {
                 committed,
                 ..Reader::default()
             },
-            asked: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             next_tag: 0,
             wake: 0,
             polls: Vec::new(),
@@ -44,19 +44,19 @@ impl Consumer {
     }
 
     fn fetch(&mut self, cx: &mut Cx<'_>) {
-        let mut wanted: BTreeMap<usize, Vec<(TopicIdPartition, i32)>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<usize, Vec<(TopicIdPartition, i32)>> = BTreeMap::new();
         let targets = self.view.partitions_of(&self.topics).into_iter();
         for (_, target) in targets.filter(|(_, id)| !cx.partition_checks.is_deleted(id.topic_id)) {
             let (leader, epoch) = self.view.leaders[&target];
-            wanted.entry(leader).or_default().push((target, epoch));
+            by_leader.entry(leader).or_default().push((target, epoch));
         }
-        for (leader, targets) in wanted {
-            if self.asked.values().any(|(node, _)| *node == leader) {
+        for (leader, targets) in by_leader {
+            if self.in_flight.values().any(|(node, _)| *node == leader) {
                 continue;
             }
             let request = self.reader.request(&targets);
-            self.asked.insert(self.next_tag, (leader, cx.now));
-            cx.ask(leader, request, FETCH_VERSION, self.next_tag);
+            self.in_flight.insert(self.next_tag, (leader, cx.now));
+            cx.send(leader, request, FETCH_VERSION, self.next_tag);
             self.next_tag += 1;
         }
     }
@@ -92,7 +92,7 @@ impl Actor for Consumer {
             self.view.learn(response, cx.now);
             return Ok(());
         }
-        let began = self.asked.remove(&tag).map_or(cx.now, |(_, began)| began);
+        let began = self.in_flight.remove(&tag).map_or(cx.now, |(_, began)| began);
         match response.map(RawResponse::decode::<FetchRequest>) {
             Some(Ok(response)) if response.error_code == 0 => {
                 for topic in response.responses {

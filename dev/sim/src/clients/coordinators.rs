@@ -17,7 +17,7 @@ const VERSION: i16 = 4;
 #[derive(Default)]
 pub struct Coordinators {
     known: [Option<usize>; 2],
-    asked: [bool; 2],
+    in_flight: [bool; 2],
 }
 
 impl Coordinators {
@@ -30,28 +30,28 @@ impl Coordinators {
         cx: &mut Cx<'_>,
     ) -> Option<usize> {
         let at = kind as usize;
-        if self.known[at].is_none() && !self.asked[at] {
-            self.asked[at] = true;
+        if self.known[at].is_none() && !self.in_flight[at] {
+            self.in_flight[at] = true;
             let request = FindCoordinatorRequest {
                 key_type: kind,
                 coordinator_keys: vec![key.clone()],
                 ..FindCoordinatorRequest::default()
             };
             let node = cx.any(brokers);
-            cx.ask(node, request, VERSION, TAGS + at as u64);
+            cx.send(node, request, VERSION, TAGS + at as u64);
         }
         self.known[at]
     }
 
     /// Whether a response with this tag is for [`Coordinators::learn`].
-    pub fn asked(tag: u64) -> bool {
+    pub fn owns_tag(tag: u64) -> bool {
         (TAGS..TAGS + 2).contains(&tag)
     }
 
     /// Returns whether a coordinator was found.
     pub fn learn(&mut self, tag: u64, response: Option<RawResponse>) -> bool {
         let at = (tag - TAGS) as usize;
-        self.asked[at] = false;
+        self.in_flight[at] = false;
         let said = response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
         let found = said.and_then(|said| said.coordinators.into_iter().next());
         let found = found.filter(|found| found.error_code == 0 && found.node_id > 0);

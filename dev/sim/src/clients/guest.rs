@@ -50,7 +50,7 @@ pub struct Guest {
     brokers: Vec<usize>,
     topic: String,
     /// The target node, and its ACL state when the request was sent.
-    asked: Option<(usize, Option<Shown>)>,
+    in_flight: Option<(usize, Option<Shown>)>,
     wake: Time,
     checked: u64,
 }
@@ -60,7 +60,7 @@ impl Guest {
         Guest {
             brokers,
             topic,
-            asked: None,
+            in_flight: None,
             wake: 0,
             checked: 0,
         }
@@ -70,9 +70,9 @@ impl Guest {
 impl Actor for Guest {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.wake = cx.now + AGAIN;
-        if self.asked.is_none() {
+        if self.in_flight.is_none() {
             let node = cx.any(&self.brokers);
-            self.asked = Some((node, cx.rights.nodes.get(&node).copied()));
+            self.in_flight = Some((node, cx.rights.nodes.get(&node).copied()));
             let topic = MetadataRequestTopic {
                 name: Some(Str::copy(&self.topic)),
                 ..MetadataRequestTopic::default()
@@ -81,14 +81,14 @@ impl Actor for Guest {
                 topics: Some(vec![topic]),
                 ..MetadataRequest::default()
             };
-            cx.ask(node, request, METADATA_VERSION, 0);
+            cx.send(node, request, METADATA_VERSION, 0);
         }
         Ok(())
     }
 
     /// [51]: if the ACLs did not change during the request, they determine the response.
     fn on_response(&mut self, _: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
-        let Some((node, before)) = self.asked.take() else {
+        let Some((node, before)) = self.in_flight.take() else {
             return Ok(());
         };
         let said = response.and_then(|response| response.decode::<MetadataRequest>().ok());

@@ -58,7 +58,7 @@ impl Actor for HistoryWriter {
             });
             appended.expect("the record is small");
             let produce = request(id, builder.build().to_bytes());
-            cx.ask(
+            cx.send(
                 self.view.leaders[&id].0,
                 produce,
                 PRODUCE_VERSION,

@@ -125,14 +125,14 @@ impl Ledger {
         }
     }
 
-    /// Checks a member that claimed a partition at `asked` and was allowed to keep it. A stale coordinator may allow
+    /// Checks a member that claimed a partition at `sent_at` and was allowed to keep it. A stale coordinator may allow
     /// that in an earlier epoch.
-    pub fn keeps(&self, told: &MemberAssignment, id: TopicIdPartition, asked: Time) -> Check {
+    pub fn keeps(&self, told: &MemberAssignment, id: TopicIdPartition, sent_at: Time) -> Check {
         let Some((owner, since)) = self.owners.get(&id) else {
             return Ok(());
         };
         let knows = told.coordinator == owner.coordinator || told.epoch >= owner.epoch;
-        if owner.member != told.member && *since <= asked && knows {
+        if owner.member != told.member && *since <= sent_at && knows {
             broken(
                 "one-owner",
                 format!("{id:?} is kept by {told:?}, and is {owner:?}'s since {since}"),

@@ -56,7 +56,7 @@ pub struct Member {
     /// The assigned partitions with their last committed offsets. `None` if the offset must be fetched first.
     owned: BTreeMap<TopicIdPartition, Option<i64>>,
     reader: Reader,
-    asked: Option<(u64, Time, MemberRequest)>,
+    in_flight: Option<(u64, Time, MemberRequest)>,
     next_tag: u64,
     heartbeat_at: Time,
     commit_at: Time,
@@ -88,7 +88,7 @@ impl Member {
                 committed: true,
                 ..Reader::default()
             },
-            asked: None,
+            in_flight: None,
             next_tag: 0,
             heartbeat_at: 0,
             commit_at: 0,
@@ -100,7 +100,7 @@ impl Member {
 
     /// Sends the next request.
     fn go_on(&mut self, cx: &mut Cx<'_>) {
-        if self.asked.is_some() || cx.now < self.again_at {
+        if self.in_flight.is_some() || cx.now < self.again_at {
             return;
         }
         let group = self.group.clone();
@@ -109,16 +109,16 @@ impl Member {
             return;
         };
         let tag = self.next_tag;
-        let asked = if self.epoch == 0 || cx.now >= self.heartbeat_at {
-            self.ask_coordinator(coordinator, tag, cx)
+        let request = if self.epoch == 0 || cx.now >= self.heartbeat_at {
+            self.send_to_coordinator(coordinator, tag, cx)
         } else if self.owned.values().any(Option::is_none) {
             let new = self.owned.iter().filter(|(_, at)| at.is_none());
             let new: Vec<TopicIdPartition> = new.map(|(id, _)| *id).collect();
-            cx.ask(coordinator, self.recall(&new), 10, tag);
+            cx.send(coordinator, self.recall(&new), 10, tag);
             let ledger = self.ledger.borrow();
             MemberRequest::Recall(new.iter().map(|id| (*id, ledger.least(*id))).collect())
         } else if let Some(moved) = self.moved().filter(|_| cx.now >= self.commit_at) {
-            cx.ask(coordinator, self.commit(&moved), 10, tag);
+            cx.send(coordinator, self.commit(&moved), 10, tag);
             self.ledger.borrow_mut().tries(&moved);
             MemberRequest::Commit(moved)
         } else {
@@ -130,20 +130,20 @@ impl Member {
                 (*node == leader).then_some((*id, *epoch))
             });
             let led: Vec<(TopicIdPartition, i32)> = led.collect();
-            cx.ask(leader, self.reader.request(&led), FETCH_VERSION, tag);
+            cx.send(leader, self.reader.request(&led), FETCH_VERSION, tag);
             MemberRequest::Fetch
         };
         self.next_tag += 1;
-        self.asked = Some((tag, cx.now, asked));
+        self.in_flight = Some((tag, cx.now, request));
     }
 
-    fn ask_coordinator(&mut self, coordinator: usize, tag: u64, cx: &mut Cx<'_>) -> MemberRequest {
+    fn send_to_coordinator(&mut self, coordinator: usize, tag: u64, cx: &mut Cx<'_>) -> MemberRequest {
         if let Some(classic) = &mut self.classic {
-            classic.ask(coordinator, tag, &self.view, cx);
+            classic.send_next(coordinator, tag, &self.view, cx);
             return MemberRequest::ClassicMember(coordinator);
         }
         let owned: Vec<TopicIdPartition> = self.owned.keys().copied().collect();
-        cx.ask(coordinator, self.heartbeat(&owned), 1, tag);
+        cx.send(coordinator, self.heartbeat(&owned), 1, tag);
         MemberRequest::Heartbeat(coordinator, owned)
     }
 
@@ -229,7 +229,7 @@ impl Member {
         &mut self,
         (coordinator, kept): (usize, &[TopicIdPartition]),
         said: ConsumerGroupHeartbeatResponse,
-        asked_at: Time,
+        sent_at: Time,
         cx: &Cx<'_>,
     ) -> Check {
         self.epoch = said.member_epoch;
@@ -257,7 +257,7 @@ impl Member {
         let mut ledger = self.ledger.borrow_mut();
         for id in self.owned.keys() {
             if kept.contains(id) {
-                ledger.keeps(&told, *id, asked_at)?
+                ledger.keeps(&told, *id, sent_at)?
             } else {
                 ledger.gets(&told, *id, cx.now)
             }
@@ -362,24 +362,24 @@ impl Member {
     /// Handles a response and returns its outcome, or `None` if there was no response.
     fn take(
         &mut self,
-        asked: &MemberRequest,
-        asked_at: Time,
+        request: &MemberRequest,
+        sent_at: Time,
         response: Option<RawResponse>,
         cx: &Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
         let Some(response) = response else {
-            if let MemberRequest::Commit(moved) = asked {
+            if let MemberRequest::Commit(moved) = request {
                 self.ledger.borrow_mut().lost(moved);
             }
             return Ok(None);
         };
-        let code = match asked {
+        let code = match request {
             MemberRequest::Heartbeat(coordinator, owned) => {
                 let said = response.decode::<ConsumerGroupHeartbeatRequest>();
                 let said = said.unwrap_or_default();
                 let code = code(said.error_code);
                 if code.is_none() {
-                    self.on_heartbeat_response((*coordinator, owned), said, asked_at, cx)?;
+                    self.on_heartbeat_response((*coordinator, owned), said, sent_at, cx)?;
                 }
                 code
             }
@@ -419,11 +419,11 @@ impl Actor for Member {
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
             self.view.learn(response, cx.now);
-        } else if Coordinators::asked(tag) {
+        } else if Coordinators::owns_tag(tag) {
             let found = self.coordinators.learn(tag, response);
             self.again_at = cx.now + if found { 0 } else { AGAIN };
-        } else if let Some((_, at, asked)) = self.asked.take_if(|(known, ..)| *known == tag) {
-            match self.take(&asked, at, response, cx)? {
+        } else if let Some((_, at, request)) = self.in_flight.take_if(|(known, ..)| *known == tag) {
+            match self.take(&request, at, response, cx)? {
                 Some(ErrorCode::None) => {}
                 Some(
                     code @ (ErrorCode::FencedMemberEpoch
@@ -441,7 +441,7 @@ impl Actor for Member {
                 }
                 code => {
                     if let Some(code) = code {
-                        cx.note(format!("{} to {asked:?}", code.name()));
+                        cx.note(format!("{} to {request:?}", code.name()));
                     }
                     self.heartbeat_at = cx.now;
                     self.again_at = cx.now + AGAIN;

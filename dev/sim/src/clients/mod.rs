@@ -54,13 +54,13 @@ pub struct Cx<'a> {
     pub nodes: usize,
     /// Whether a disk was corrupted, so that a bad checksum is not a broker bug.
     pub has_rotted: bool,
-    pub asked: Vec<SentRequest>,
+    pub requests: Vec<SentRequest>,
     pub notes: Vec<String>,
 }
 
 impl Cx<'_> {
-    pub fn ask(&mut self, node: usize, request: impl Request, version: i16, tag: u64) {
-        self.asked.push(SentRequest {
+    pub fn send(&mut self, node: usize, request: impl Request, version: i16, tag: u64) {
+        self.requests.push(SentRequest {
             node,
             request: Box::new(request),
             version,
@@ -92,7 +92,7 @@ pub trait Actor {
     fn unfinished(&self, partition_checks: &PartitionChecks) -> Option<String>;
 
     /// Queues an admin operation for a fault.
-    fn wish(&mut self, _: admin::Wish) {}
+    fn enqueue_admin_op(&mut self, _: admin::AdminOp) {}
 
     /// Called when the faults end.
     fn heal(&mut self) {}
@@ -133,7 +133,7 @@ pub struct View {
     pub leaders: BTreeMap<TopicIdPartition, (usize, i32)>,
     pub ids: BTreeMap<String, Uuid>,
     pub at: Option<Time>,
-    asked: bool,
+    in_flight: bool,
 }
 
 /// The tag of metadata requests. The actors' own tags are smaller.
@@ -145,16 +145,16 @@ impl View {
     /// Requests metadata if the cache is old or invalid.
     pub fn refresh(&mut self, brokers: &[usize], cx: &mut Cx<'_>) {
         let fresh = self.at.is_some_and(|at| at + STALE_AFTER > cx.now);
-        if fresh || self.asked {
+        if fresh || self.in_flight {
             return;
         }
-        self.asked = true;
+        self.in_flight = true;
         let node = cx.any(brokers);
         let request = MetadataRequest {
             topics: None,
             ..MetadataRequest::default()
         };
-        cx.ask(node, request, METADATA_VERSION, METADATA_TAG);
+        cx.send(node, request, METADATA_VERSION, METADATA_TAG);
     }
 
     pub fn doubt(&mut self) {
@@ -177,7 +177,7 @@ impl View {
     }
 
     pub fn learn(&mut self, response: Option<RawResponse>, now: Time) {
-        self.asked = false;
+        self.in_flight = false;
         let decoded = response.map(RawResponse::decode::<MetadataRequest>);
         let Some(Ok(response)) = decoded else {
             return;

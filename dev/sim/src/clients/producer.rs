@@ -109,7 +109,7 @@ pub struct Producer {
     topics: Vec<String>,
     view: View,
     id: Option<(i64, i16)>,
-    init_asked: bool,
+    init_in_flight: bool,
     lanes: BTreeMap<TopicIdPartition, Lane>,
     /// The number of batches still to create.
     left: u64,
@@ -141,7 +141,7 @@ impl Producer {
             topics,
             view: View::default(),
             id: None,
-            init_asked: false,
+            init_in_flight: false,
             lanes: BTreeMap::new(),
             left: batches,
             next_value: first_value,
@@ -225,7 +225,7 @@ impl Producer {
                 self.next_tag += 1;
                 batch.tag = Some(tag);
                 let bytes = batch_bytes((id, epoch), batch.sequence, &batch.values, self.writes);
-                cx.ask(*leader, request(*target, bytes), PRODUCE_VERSION, tag);
+                cx.send(*leader, request(*target, bytes), PRODUCE_VERSION, tag);
             }
         }
     }
@@ -364,8 +364,8 @@ pub(super) fn request(target: TopicIdPartition, bytes: Bytes) -> ProduceRequest 
 impl Actor for Producer {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
-        if self.id.is_none() && !self.init_asked {
-            self.init_asked = true;
+        if self.id.is_none() && !self.init_in_flight {
+            self.init_in_flight = true;
             let node = cx.any(&self.brokers);
             let request = InitProducerIdRequest {
                 transactional_id: None,
@@ -374,7 +374,7 @@ impl Actor for Producer {
                 producer_epoch: -1,
                 ..InitProducerIdRequest::default()
             };
-            cx.ask(node, request, INIT_VERSION, INIT_TAG);
+            cx.send(node, request, INIT_VERSION, INIT_TAG);
         }
         self.forget_deleted(cx.partition_checks);
         self.make(cx);
@@ -387,7 +387,7 @@ impl Actor for Producer {
         match tag {
             METADATA_TAG => self.view.learn(response, cx.now),
             INIT_TAG => {
-                self.init_asked = false;
+                self.init_in_flight = false;
                 let decoded = response.map(RawResponse::decode::<InitProducerIdRequest>);
                 match decoded {
                     Some(Ok(response)) if response.error_code == 0 => {

@@ -21,7 +21,7 @@ pub struct Rereader {
     view: View,
     reader: Reader,
     /// The partition and the leader epoch of the fetch in flight.
-    asked: Option<(TopicIdPartition, Epoch)>,
+    in_flight: Option<(TopicIdPartition, Epoch)>,
     is_healed: bool,
     wake: Time,
 }
@@ -36,7 +36,7 @@ impl Rereader {
                 committed,
                 ..Reader::default()
             },
-            asked: None,
+            in_flight: None,
             is_healed: false,
             wake: 0,
         }
@@ -61,9 +61,9 @@ impl Rereader {
             *position = cx.prng.below(log.end().0 as u64 + 1) as i64;
         }
         *position = log.start.0.max(*position);
-        self.asked = Some((id, Epoch(epoch)));
+        self.in_flight = Some((id, Epoch(epoch)));
         let request = self.reader.request(&[(id, epoch)]);
-        cx.ask(leader, request, FETCH_VERSION, 0);
+        cx.send(leader, request, FETCH_VERSION, 0);
         Some(())
     }
 
@@ -125,7 +125,7 @@ fn is_committed(log: &TieredLog, batch: &Batch, leader: Epoch) -> bool {
 impl Actor for Rereader {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
-        if self.asked.is_none() {
+        if self.in_flight.is_none() {
             self.fetch(cx);
         }
         self.wake = cx.now + AGAIN;
@@ -139,7 +139,7 @@ impl Actor for Rereader {
         }
         let response = response.and_then(|response| response.decode::<FetchRequest>().ok());
         let data = response.and_then(|mut response| response.responses.pop()?.partitions.pop());
-        let Some(((id, leader), data)) = self.asked.take().zip(data) else {
+        let Some(((id, leader), data)) = self.in_flight.take().zip(data) else {
             self.view.doubt();
             return Ok(());
         };

@@ -33,7 +33,7 @@ pub struct Scanner {
     /// Its only position is the progress of the scan.
     reader: Reader,
     scan: Option<Scan>,
-    asked: Option<u64>,
+    in_flight: Option<u64>,
     next_tag: u64,
     next_at: Time,
     wake: Time,
@@ -51,7 +51,7 @@ impl Scanner {
             view: View::default(),
             reader: Reader::default(),
             scan: None,
-            asked: None,
+            in_flight: None,
             next_tag: 0,
             next_at: 0,
             wake: 0,
@@ -61,7 +61,7 @@ impl Scanner {
     }
 
     fn fetch(&mut self, cx: &mut Cx<'_>) {
-        if self.asked.is_some() || cx.now < self.next_at {
+        if self.in_flight.is_some() || cx.now < self.next_at {
             return;
         }
         let mut known = self.view.partitions_of(&self.topic).into_iter();
@@ -85,9 +85,9 @@ impl Scanner {
             self.reader.positions.insert(id, 0);
         }
         let (leader, epoch) = self.view.leaders[&id];
-        self.asked = Some(self.next_tag);
+        self.in_flight = Some(self.next_tag);
         let request = self.reader.request(&[(id, epoch)]);
-        cx.ask(leader, request, FETCH_VERSION, self.next_tag);
+        cx.send(leader, request, FETCH_VERSION, self.next_tag);
         self.next_tag += 1;
     }
 
@@ -172,7 +172,7 @@ impl Actor for Scanner {
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
             self.view.learn(response, cx.now);
-        } else if self.asked.take_if(|asked| *asked == tag).is_some() {
+        } else if self.in_flight.take_if(|sent_tag| *sent_tag == tag).is_some() {
             if self.take(response) {
                 self.finish(cx)?
             } else {

@@ -26,7 +26,7 @@ use crate::plan::{MILLI, Time};
 /// The group of all share members.
 pub const SHARE_GROUP: &str = "sharers";
 const HEARTBEAT_EVERY: Time = 900 * MILLI;
-const ASKS_WHAT_IS_LEFT_EVERY: Time = 2000 * MILLI;
+const BACKLOG_QUERY_EVERY: Time = 2000 * MILLI;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
@@ -75,7 +75,7 @@ pub struct ShareMember {
     epoch: i32,
     assigned: BTreeSet<TopicIdPartition>,
     sessions: BTreeMap<usize, Session>,
-    asked: Option<(u64, Time, ShareRequest)>,
+    in_flight: Option<(u64, Time, ShareRequest)>,
     next_tag: u64,
     heartbeat_at: Time,
     left_at: Time,
@@ -102,7 +102,7 @@ impl ShareMember {
             epoch: 0,
             assigned: BTreeSet::new(),
             sessions: BTreeMap::new(),
-            asked: None,
+            in_flight: None,
             next_tag: 0,
             heartbeat_at: 0,
             left_at: 0,
@@ -113,22 +113,22 @@ impl ShareMember {
     }
 
     fn go_on(&mut self, cx: &mut Cx<'_>) {
-        if self.asked.is_some() || cx.now < self.again_at {
+        if self.in_flight.is_some() || cx.now < self.again_at {
             return;
         }
         let tag = self.next_tag;
-        let asked = match self.epoch == 0 || cx.now >= self.heartbeat_at {
-            true => self.ask_coordinator(tag, cx),
-            false if cx.now >= self.left_at => self.ask_what_is_left(tag, cx),
-            false => self.ask_leader(tag, cx),
+        let request = match self.epoch == 0 || cx.now >= self.heartbeat_at {
+            true => self.send_heartbeat(tag, cx),
+            false if cx.now >= self.left_at => self.query_backlog(tag, cx),
+            false => self.send_fetch(tag, cx),
         };
-        if let Some(asked) = asked {
+        if let Some(request) = request {
             self.next_tag += 1;
-            self.asked = Some((tag, cx.now, asked));
+            self.in_flight = Some((tag, cx.now, request));
         }
     }
 
-    fn ask_coordinator(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
+    fn send_heartbeat(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         let group = Str::from(SHARE_GROUP);
         let coordinator = self.coordinators.find(GROUP, &group, &self.brokers, cx)?;
         let topics = self.topics.iter().map(|topic| Str::copy(topic));
@@ -139,7 +139,7 @@ impl ShareMember {
             subscribed_topic_names: Some(topics.collect()),
             ..ShareGroupHeartbeatRequest::default()
         };
-        cx.ask(coordinator, request, 1, tag);
+        cx.send(coordinator, request, 1, tag);
         Some(ShareRequest::Heartbeat)
     }
 
@@ -156,17 +156,17 @@ impl ShareMember {
     }
 
     /// Acknowledges the records from a leader and fetches more.
-    fn ask_leader(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
+    fn send_fetch(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
         let node = self.any_leader(cx)?;
-        let wanted = self.assigned.iter().filter(|id| {
+        let requested = self.assigned.iter().filter(|id| {
             let leader = self.view.leaders.get(id);
             leader.is_some_and(|(leader, _)| *leader == node)
         });
-        let wanted: BTreeSet<TopicIdPartition> = wanted.copied().collect();
+        let requested: BTreeSet<TopicIdPartition> = requested.copied().collect();
         let session = self.sessions.entry(node).or_default();
         let says = std::mem::take(&mut session.held);
         let mut named: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> = BTreeMap::new();
-        for id in wanted.difference(&session.partitions) {
+        for id in requested.difference(&session.partitions) {
             named.entry(*id).or_default();
         }
         for held in &says {
@@ -179,7 +179,7 @@ impl ShareMember {
                     acknowledge_types: vec![held.says],
                 });
         }
-        let forgotten = session.partitions.difference(&wanted);
+        let forgotten = session.partitions.difference(&requested);
         let forgotten = forgotten.map(|id| ForgottenTopic {
             topic_id: id.topic_id,
             partitions: vec![id.partition],
@@ -198,7 +198,7 @@ impl ShareMember {
             forgotten_topics_data: forgotten.collect(),
             ..ShareFetchRequest::default()
         };
-        session.partitions = wanted;
+        session.partitions = requested;
         let mut stories = self.stories.borrow_mut();
         for held in says.iter().filter(|held| held.says != RELEASE) {
             for offset in held.first..=held.last {
@@ -208,15 +208,15 @@ impl ShareMember {
         let led = session.partitions.iter();
         let led = led.map(|id| (*id, cx.partition_checks.leader(*id)));
         let led = led.collect();
-        cx.ask(node, request, 2, tag);
+        cx.send(node, request, 2, tag);
         Some(ShareRequest::Fetch(Fetch { node, says, led }))
     }
 
     /// One of the members also queries the backlog.
-    fn ask_what_is_left(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
-        self.left_at = cx.now + ASKS_WHAT_IS_LEFT_EVERY;
+    fn query_backlog(&mut self, tag: u64, cx: &mut Cx<'_>) -> Option<ShareRequest> {
+        self.left_at = cx.now + BACKLOG_QUERY_EVERY;
         if self.number != 0 {
-            return self.ask_leader(tag, cx);
+            return self.send_fetch(tag, cx);
         }
         let all = self.view.partitions_of(&self.topics);
         let node = cx.any(&self.brokers);
@@ -232,7 +232,7 @@ impl ShareMember {
             topics: topics.collect(),
             share_group: Some(SHARE_GROUP.into()),
         };
-        cx.ask(node, request, 0, tag);
+        cx.send(node, request, 0, tag);
         Some(ShareRequest::Left)
     }
 
@@ -252,7 +252,7 @@ impl ShareMember {
     fn fetched(
         &mut self,
         fetch: &Fetch,
-        asked: Time,
+        sent_at: Time,
         said: ShareFetchResponse,
         cx: &mut Cx<'_>,
     ) -> Result<ErrorCode, crate::partition_checks::Broken> {
@@ -283,7 +283,7 @@ impl ShareMember {
                 let by = FetchedBy {
                     member: self.number,
                     node: fetch.node,
-                    asked,
+                    sent_at,
                     led: led.and_then(|(_, led)| *led),
                 };
                 for got in data.acquired_records {
@@ -302,13 +302,13 @@ impl ShareMember {
     /// Handles a response and returns its outcome, or `None` if there was no response.
     fn take(
         &mut self,
-        asked: &ShareRequest,
+        request: &ShareRequest,
         at: Time,
         response: Option<RawResponse>,
         cx: &mut Cx<'_>,
     ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
         let Some(response) = response else {
-            if let ShareRequest::Fetch(fetch) = asked {
+            if let ShareRequest::Fetch(fetch) = request {
                 let mut stories = self.stories.borrow_mut();
                 stories.lost(fetch.led.iter().map(|(id, _)| *id));
                 // The session was closed with its connection.
@@ -316,7 +316,7 @@ impl ShareMember {
             }
             return Ok(None);
         };
-        let code = match asked {
+        let code = match request {
             ShareRequest::Heartbeat => {
                 let said = response.decode::<ShareGroupHeartbeatRequest>();
                 let said = said.unwrap_or_default();
@@ -393,11 +393,11 @@ impl Actor for ShareMember {
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
             self.view.learn(response, cx.now);
-        } else if Coordinators::asked(tag) {
+        } else if Coordinators::owns_tag(tag) {
             let found = self.coordinators.learn(tag, response);
             self.again_at = cx.now + if found { 0 } else { AGAIN };
-        } else if let Some((_, at, asked)) = self.asked.take_if(|(known, ..)| *known == tag) {
-            match self.take(&asked, at, response, cx)? {
+        } else if let Some((_, at, request)) = self.in_flight.take_if(|(known, ..)| *known == tag) {
+            match self.take(&request, at, response, cx)? {
                 Some(ErrorCode::None) => {}
                 Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
                     self.epoch = 0;
@@ -405,7 +405,7 @@ impl Actor for ShareMember {
                 }
                 code => {
                     if let Some(code) = code {
-                        cx.note(format!("{} to {asked:?}", code.name()));
+                        cx.note(format!("{} to {request:?}", code.name()));
                     }
                     self.again_at = cx.now + AGAIN;
                     self.coordinators.doubt();

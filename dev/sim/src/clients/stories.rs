@@ -61,7 +61,7 @@ pub struct Stories {
 pub struct FetchedBy {
     pub member: usize,
     pub node: usize,
-    pub asked: Time,
+    pub sent_at: Time,
     pub led: Option<(i32, usize)>,
 }
 
@@ -93,13 +93,13 @@ impl Stories {
         // A stale leader stops delivering when its lease expires.
         let lease = if epoch.is_some() { 0 } else { LEASE };
         if let End::Sure(at) = story.end
-            && at + lease <= by.asked
+            && at + lease <= by.sent_at
         {
             return broken("what-is-done-stays-done", told());
         }
         let before = story.last.as_ref();
         let before = before.filter(|last| epoch.is_some() && last.epoch == epoch);
-        if before.is_some_and(|last| last.at <= by.asked && last.count >= count) {
+        if before.is_some_and(|last| last.at <= by.sent_at && last.count >= count) {
             return broken("deliveries-are-counted", told());
         }
         story.end = match story.end {
@@ -222,7 +222,7 @@ mod tests {
         let by = |member| FetchedBy {
             member,
             node: 0,
-            asked: 1,
+            sent_at: 1,
             led: None,
         };
         let mut stories = Stories::default();

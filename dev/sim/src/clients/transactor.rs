@@ -67,7 +67,7 @@ pub struct Transactor {
     steps: VecDeque<Step>,
     writes: Vec<Write>,
     /// The tag of the request in flight.
-    asked: Option<u64>,
+    in_flight: Option<u64>,
     next_tag: u64,
     again_at: Time,
     wake: Time,
@@ -105,7 +105,7 @@ impl Transactor {
             sequences: BTreeMap::new(),
             steps: VecDeque::from([Step::Init, Step::Recall]),
             writes: Vec::new(),
-            asked: None,
+            in_flight: None,
             next_tag: 0,
             again_at: 0,
             wake: 0,
@@ -171,7 +171,7 @@ impl Transactor {
 
     /// Sends the next request.
     fn go_on(&mut self, cx: &mut Cx<'_>) {
-        if self.asked.is_some() || cx.now < self.again_at {
+        if self.in_flight.is_some() || cx.now < self.again_at {
             return;
         }
         if self.steps.is_empty() {
@@ -197,30 +197,30 @@ impl Transactor {
             return;
         };
         self.next_tag += 1;
-        self.asked = Some(tag);
-        self.ask(step, node, tag, cx);
+        self.in_flight = Some(tag);
+        self.send_step(step, node, tag, cx);
     }
 
-    fn ask(&mut self, step: Step, node: usize, tag: u64, cx: &mut Cx<'_>) {
+    fn send_step(&mut self, step: Step, node: usize, tag: u64, cx: &mut Cx<'_>) {
         let (name, producer) = (&self.name.clone(), self.producer);
         // The request version selects the transaction protocol.
         let implicit = self.implicit;
         let version = |old: i16, new: i16| if implicit { new } else { old };
         match step {
-            Step::Init => cx.ask(node, requests::init(name), 5, tag),
-            Step::Recall => cx.ask(node, requests::recall(name), 8, tag),
+            Step::Init => cx.send(node, requests::init(name), 5, tag),
+            Step::Recall => cx.send(node, requests::recall(name), 8, tag),
             Step::Add => {
                 let request = requests::add_partitions(name, producer, &self.writes);
-                cx.ask(node, request, 3, tag);
+                cx.send(node, request, 3, tag);
             }
             Step::Write(at) => {
                 let request = requests::write(name, producer, &self.writes[at]);
-                cx.ask(node, request, version(11, 12), tag);
+                cx.send(node, request, version(11, 12), tag);
             }
-            Step::AddOffsets => cx.ask(node, requests::add_offsets(name, producer), 3, tag),
+            Step::AddOffsets => cx.send(node, requests::add_offsets(name, producer), 3, tag),
             Step::CommitOffset => {
                 let request = requests::commit_offset(name, producer, self.number);
-                cx.ask(node, request, version(4, 5), tag);
+                cx.send(node, request, version(4, 5), tag);
             }
             Step::End { commit } => {
                 if commit {
@@ -228,7 +228,7 @@ impl Transactor {
                     self.note(Outcome::Unknown, cx.now);
                 }
                 let request = requests::end(name, producer, commit);
-                cx.ask(node, request, version(4, 5), tag);
+                cx.send(node, request, version(4, 5), tag);
             }
         }
     }
@@ -424,11 +424,11 @@ impl Actor for Transactor {
     fn on_response(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
         if tag == METADATA_TAG {
             self.view.learn(response, cx.now);
-        } else if Coordinators::asked(tag) {
+        } else if Coordinators::owns_tag(tag) {
             let found = self.coordinators.learn(tag, response);
             self.again_at = cx.now + if found { 0 } else { AGAIN };
-        } else if self.asked == Some(tag) {
-            self.asked = None;
+        } else if self.in_flight == Some(tag) {
+            self.in_flight = None;
             let step = *self.steps.front().expect("it was asked for a step");
             let code = self.take(step, response)?;
             self.judge(step, code, cx);

@@ -42,7 +42,7 @@ impl Actor for UncleanWriter {
                 acks: 1,
                 ..request(id, bytes)
             };
-            cx.ask(self.view.leaders[&id].0, request, PRODUCE_VERSION, 0);
+            cx.send(self.view.leaders[&id].0, request, PRODUCE_VERSION, 0);
         }
         Ok(())
     }

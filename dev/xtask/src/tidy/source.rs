@@ -39,9 +39,9 @@ pub fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-fn find(chars: &[char], from: usize, wanted: char) -> usize {
+fn find(chars: &[char], from: usize, target: char) -> usize {
     let rest = &chars[from.min(chars.len())..];
-    let found = rest.iter().position(|c| *c == wanted);
+    let found = rest.iter().position(|c| *c == target);
     found.map_or(chars.len(), |found| from + found)
 }
 
@@ -134,8 +134,8 @@ mod tests {
         let text = "a(\"x // \\\" y\"); // c\nlet c = '\"'; let r = r#\"q\"w\"#; /* a /* b */ c */ fn f<'a>() {}";
         let left = code(text);
         let words: Vec<&str> = left.split_whitespace().collect();
-        let wanted = "a( ); let c = ; let r = ; fn f<'a>() {}";
-        assert_eq!(words.join(" "), wanted);
+        let expected = "a( ); let c = ; let r = ; fn f<'a>() {}";
+        assert_eq!(words.join(" "), expected);
         assert_eq!(left.lines().count(), text.lines().count());
     }
 

@@ -117,7 +117,7 @@ impl Consumer {
 
     pub(super) fn on_fetch_response(
         &mut self,
-        asked: &BTreeMap<TopicPartition, i64>,
+        requested: &BTreeMap<TopicPartition, i64>,
         result: Result<FetchResponse, Error>,
     ) -> Result<(), Error> {
         let checked = result.and_then(|response| {
@@ -127,7 +127,7 @@ impl Consumer {
         let response = match checked {
             Ok(response) => response,
             Err(error) if error.is_retriable() => {
-                self.pause_fetching(asked.keys());
+                self.pause_fetching(requested.keys());
                 self.retry_metadata(&error);
                 return Ok(());
             }
@@ -138,7 +138,7 @@ impl Consumer {
         self.totals.fetch_bytes.record(bytes.sum::<usize>() as f64);
         for topic in response.responses {
             for part in topic.partitions {
-                let tp = asked.iter().find(|((name, partition), _)| {
+                let tp = requested.iter().find(|((name, partition), _)| {
                     let id = self.client.topic(name).map_or(Uuid::ZERO, |topic| topic.id);
                     let same = if topic.topic.is_empty() {
                         id == topic.topic_id

@@ -298,10 +298,10 @@ impl Consumer {
 
     async fn take(&mut self, event: Event) -> Result<(), Error> {
         match event {
-            Event::Fetched(broker, asked, took, result) => {
+            Event::Fetched(broker, requested, took, result) => {
                 self.totals.fetch_ms.record(took.as_secs_f64() * 1000.0);
                 self.fetching.remove(&broker);
-                self.on_fetch_response(&asked, result)
+                self.on_fetch_response(&requested, result)
             }
             Event::Joined(join_number, result) => self.on_join_response(join_number, result).await,
             Event::Synced(join_number, result) => self.on_sync_response(join_number, result).await,

@@ -34,11 +34,11 @@ pub type OffsetAndEpoch = (i64, i32);
 /// call.
 pub async fn list_offsets(
     client: &mut Client,
-    asked: &BTreeMap<TopicPartition, i64>,
+    requested: &BTreeMap<TopicPartition, i64>,
     read_committed: bool,
 ) -> Result<BTreeMap<TopicPartition, OffsetAndEpoch>, Error> {
     let mut by_leader: BTreeMap<i32, Vec<&TopicPartition>> = BTreeMap::new();
-    for tp in asked.keys() {
+    for tp in requested.keys() {
         let leader = client.leader(&tp.0, tp.1)?;
         by_leader.entry(leader.node).or_default().push(tp);
     }
@@ -51,7 +51,7 @@ pub async fn list_offsets(
                     let partition = |partition_index: i32| ListOffsetsPartition {
                         partition_index,
                         current_leader_epoch: -1,
-                        timestamp: asked[&(name.clone(), partition_index)],
+                        timestamp: requested[&(name.clone(), partition_index)],
                     };
                     let partitions = partitions.into_iter().map(partition).collect();
                     ListOffsetsTopic { name, partitions }

@@ -76,7 +76,7 @@ fn idempotence(
     retries_max: u32,
     in_flight: i64,
 ) -> Result<bool, Error> {
-    let asked = read.text("enable.idempotence").is_some();
+    let is_explicit = read.text("enable.idempotence").is_some();
     if !read.flag("enable.idempotence", true)? {
         return Ok(false);
     }
@@ -89,7 +89,7 @@ fn idempotence(
     } else {
         return Ok(true);
     };
-    if asked {
+    if is_explicit {
         Err(Error::Config(hindrance.to_string()))
     } else {
         Ok(false)

@@ -432,16 +432,16 @@ impl Producer {
         let given = match self.transactions {
             Some(_) => {
                 let code = |response: &InitProducerIdResponse| response.error_code;
-                self.ask_coordinator(call, &request, i16::MAX, code).await?
+                self.call_coordinator(call, &request, i16::MAX, code).await?
             }
             None => {
-                let ask = async |client: &mut Client| {
+                let attempt = async |client: &mut Client| {
                     let connection = client.connection(Target::Any).await?;
                     let response: InitProducerIdResponse = connection.call(&request).await?;
                     Error::check(response.error_code, None)?;
                     Ok(response)
                 };
-                self.client.retry(call, ask).await?
+                self.client.retry(call, attempt).await?
             }
         };
         self.take_identity(given.producer_id, given.producer_epoch);

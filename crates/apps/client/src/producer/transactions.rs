@@ -168,7 +168,7 @@ impl Producer {
             ..Default::default()
         };
         let version_max = ADD_PARTITIONS_VERSION_MAX;
-        self.ask_coordinator("addPartitionsToTxn", &request, version_max, |response| {
+        self.call_coordinator("addPartitionsToTxn", &request, version_max, |response| {
             let topics = response.results_by_topic_v3_and_below.iter();
             let parts = topics.flat_map(|topic| &topic.results_by_partition);
             // If one partition is refused, the others have this code.
@@ -200,7 +200,7 @@ impl Producer {
             let second = txn.has_version_2;
             let version_max = if second { i16::MAX } else { END_VERSION_MAX };
             let response = self
-                .ask_coordinator("endTxn", &request, version_max, |response| response.error_code)
+                .call_coordinator("endTxn", &request, version_max, |response| response.error_code)
                 .await?;
             if second {
                 self.take_identity(response.producer_id, response.producer_epoch);
@@ -215,7 +215,7 @@ impl Producer {
     }
 
     /// Sends a request to the transaction coordinator, with retries.
-    pub(super) async fn ask_coordinator<R: Request>(
+    pub(super) async fn call_coordinator<R: Request>(
         &mut self,
         call: &'static str,
         request: &R,

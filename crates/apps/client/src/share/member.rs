@@ -22,7 +22,7 @@ pub(super) struct Membership {
     coordinator: Option<i32>,
     /// The assigned partitions.
     pub assigned: BTreeSet<Part>,
-    is_asked: bool,
+    heartbeat_in_flight: bool,
     next_heartbeat: Instant,
 }
 
@@ -33,7 +33,7 @@ impl Membership {
             epoch: JOINS,
             coordinator: None,
             assigned: BTreeSet::new(),
-            is_asked: false,
+            heartbeat_in_flight: false,
             next_heartbeat: Instant::now(),
         }
     }
@@ -43,7 +43,7 @@ impl ShareConsumer {
     /// Sends a heartbeat if one is due. Returns when to call it again.
     pub(super) async fn tick_membership(&mut self) -> Result<Instant, Error> {
         let now = Instant::now();
-        if self.member.is_asked {
+        if self.member.heartbeat_in_flight {
             return Ok(now + Duration::from_millis(500));
         }
         if now >= self.member.next_heartbeat
@@ -75,7 +75,7 @@ impl ShareConsumer {
             .connection(Target::Coordinator(coordinator))
             .await?;
         let pending = connection.send(&request)?;
-        self.member.is_asked = true;
+        self.member.heartbeat_in_flight = true;
         // The response has the actual interval.
         self.member.next_heartbeat = Instant::now() + Duration::from_secs(1);
         self.under_way
@@ -96,7 +96,7 @@ impl ShareConsumer {
         &mut self,
         result: Result<ShareGroupHeartbeatResponse, Error>,
     ) -> Result<(), Error> {
-        self.member.is_asked = false;
+        self.member.heartbeat_in_flight = false;
         let checked = result.and_then(|response| {
             Error::check(response.error_code, response.error_message.as_deref())?;
             Ok(response)

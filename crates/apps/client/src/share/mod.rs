@@ -249,8 +249,8 @@ impl ShareConsumer {
             return Ok(());
         }
         let create = self.config.auto_create_topics;
-        let asked = self.client.metadata_once(Some(&self.topics), create).await;
-        let response = match asked {
+        let result = self.client.metadata_once(Some(&self.topics), create).await;
+        let response = match result {
             Ok(response) => response,
             Err(error) if error.is_retriable() => {
                 self.client.report(&error);

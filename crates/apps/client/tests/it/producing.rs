@@ -59,7 +59,7 @@ struct Broker {
     /// The last producer id issued on any connection.
     identities: Arc<AtomicI64>,
     /// The number of metadata requests. The first response names a closed port.
-    asked: Arc<AtomicI64>,
+    metadata_requests: Arc<AtomicI64>,
     /// Whether Produce responses are sent only together with metadata that lacks their topic.
     forgets: bool,
 }
@@ -73,13 +73,13 @@ fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Got>>)
     let serve = move || {
         let mut got = Vec::new();
         let identities = Arc::new(AtomicI64::new(6));
-        let asked = Arc::new(AtomicI64::new(0));
+        let metadata_requests = Arc::new(AtomicI64::new(0));
         // The bootstrap connection, then the broker's.
         let connections: Vec<JoinHandle<Vec<Got>>> = (0..2)
             .map(|_| {
                 let (socket, _) = listener.accept().expect("a connection");
                 let (rounds, identities) = (rounds.clone(), identities.clone());
-                let asked = asked.clone();
+                let metadata_requests = metadata_requests.clone();
                 std::thread::spawn(move || {
                     let mut broker = Broker {
                         socket,
@@ -89,7 +89,7 @@ fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Got>>)
                         got: Vec::new(),
                         requests: 0,
                         identities,
-                        asked,
+                        metadata_requests,
                         forgets,
                     };
                     while broker.step() {}
@@ -130,8 +130,8 @@ impl Broker {
             }
             ApiKey::Produce => {
                 self.gathered.push((header, body));
-                let wanted = self.rounds.last().map_or(1, Vec::len);
-                if self.gathered.len() == wanted && !self.forgets {
+                let expected = self.rounds.last().map_or(1, Vec::len);
+                if self.gathered.len() == expected && !self.forgets {
                     self.produce_gathered();
                 }
             }
@@ -161,7 +161,7 @@ impl Broker {
             isr_nodes: vec![1],
             ..Default::default()
         };
-        let port = match self.asked.fetch_add(1, Ordering::Relaxed) {
+        let port = match self.metadata_requests.fetch_add(1, Ordering::Relaxed) {
             0 => CLOSED_PORT,
             _ => self.port.into(),
         };
@@ -316,7 +316,7 @@ fn requests_in_flight_are_limited_by_the_config() {
     let rounds: &[&[ErrorCode]] = &[&[OK], &[OK; 3], &[OK]];
     let three = ("max.in.flight.requests.per.connection", "3");
     let (got, failed) = send(rounds, &[SINGLE, three], &values);
-    let wanted = [
+    let expected = [
         "0: a to 0 by 7/0",
         "1: b to 0 by 7/1",
         "2: c to 0 by 7/2",
@@ -325,7 +325,7 @@ fn requests_in_flight_are_limited_by_the_config() {
     ];
     assert_eq!(
         (lines(&got), failed),
-        (wanted.map(str::to_string).to_vec(), vec![])
+        (expected.map(str::to_string).to_vec(), vec![])
     );
 }
 
@@ -334,7 +334,7 @@ fn a_request_contains_a_batch_of_every_partition() {
     let values = [(0, "a"), (1, "b"), (2, "c"), (0, "d"), (3, "e")];
     let linger = ("linger.ms", "10000");
     let (got, failed) = send(&[&[OK]], &[linger], &values);
-    let wanted = [
+    let expected = [
         "0: a+d to 0 by 7/0",
         "0: b to 1 by 7/0",
         "0: c to 2 by 7/0",
@@ -342,7 +342,7 @@ fn a_request_contains_a_batch_of_every_partition() {
     ];
     assert_eq!(
         (lines(&got), failed),
-        (wanted.map(str::to_string).to_vec(), vec![])
+        (expected.map(str::to_string).to_vec(), vec![])
     );
 }
 
@@ -350,14 +350,14 @@ fn a_request_contains_a_batch_of_every_partition() {
 fn no_batch_overtakes_the_first_batch_of_a_producer_id() {
     let moved = ErrorCode::NotLeaderOrFollower;
     let (got, failed) = send(&[&[moved]], &[SINGLE], &[(0, "a"), (0, "b")]);
-    let wanted = [
+    let expected = [
         "0: a to 0 by 7/0 NOT_LEADER_OR_FOLLOWER",
         "1: a to 0 by 7/0",
         "2: b to 0 by 7/1",
     ];
     assert_eq!(
         (lines(&got), failed),
-        (wanted.map(str::to_string).to_vec(), vec![])
+        (expected.map(str::to_string).to_vec(), vec![])
     );
 }
 
@@ -422,7 +422,7 @@ fn an_oversized_batch_is_split_until_it_is_accepted() {
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let properties = [("linger.ms", "10000"), ("compression.type", codec)];
         let (got, failed) = send(&[&[TOO_LARGE], &[TOO_LARGE]], &properties, &values);
-        let wanted = [
+        let expected = [
             "0: a+b+c+d to 0 by 7/0 MESSAGE_TOO_LARGE",
             "1: a+b to 0 by 7/0 MESSAGE_TOO_LARGE",
             "2: a to 0 by 7/0",
@@ -431,7 +431,7 @@ fn an_oversized_batch_is_split_until_it_is_accepted() {
         ];
         assert_eq!(
             (lines(&got), failed),
-            (wanted.map(str::to_string).to_vec(), vec![]),
+            (expected.map(str::to_string).to_vec(), vec![]),
             "{codec}"
         );
     }
@@ -442,14 +442,14 @@ fn an_oversized_batch_is_split_until_it_is_accepted() {
 fn an_oversized_batch_is_split_even_without_retries() {
     let properties = [("linger.ms", "10000"), ("retries", "0")];
     let (got, failed) = send(&[&[TOO_LARGE]], &properties, &[(0, "a"), (0, "b")]);
-    let wanted = [
+    let expected = [
         "0: a+b to 0 by -1/-1 MESSAGE_TOO_LARGE",
         "1: a to 0 by -1/-1",
         "2: b to 0 by -1/-1",
     ];
     assert_eq!(
         (lines(&got), failed),
-        (wanted.map(str::to_string).to_vec(), vec![])
+        (expected.map(str::to_string).to_vec(), vec![])
     );
 }
 
@@ -458,13 +458,13 @@ fn only_the_oversized_record_of_a_batch_fails() {
     let linger = ("linger.ms", "10000");
     let rounds: &[&[ErrorCode]] = &[&[TOO_LARGE], &[TOO_LARGE]];
     let (got, failed) = send(rounds, &[linger], &[(0, "LARGE"), (0, "b")]);
-    let wanted = [
+    let expected = [
         "0: LARGE+b to 0 by 7/0 MESSAGE_TOO_LARGE",
         "1: LARGE to 0 by 7/0 MESSAGE_TOO_LARGE",
         "2: b to 0 by 8/0",
     ];
     assert_eq!(
         (lines(&got), failed),
-        (wanted.map(str::to_string).to_vec(), vec![TOO_LARGE])
+        (expected.map(str::to_string).to_vec(), vec![TOO_LARGE])
     );
 }

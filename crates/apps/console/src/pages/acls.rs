@@ -17,7 +17,7 @@ use milena_protocol::{
     Str,
 };
 
-use crate::ask;
+use crate::queries;
 use crate::parts::{
     Button, ROWS_MAX, choice, field, form, hidden, left, many, other_pages, search, table,
 };
@@ -72,10 +72,10 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         "" => None,
         _ => Some(verdict(&visit, &acls)?),
     };
-    let wanted = visit.field("find").to_lowercase();
+    let filter = visit.field("find").to_lowercase();
     let fits = |acl: &&AccessControlEntryRecord| {
         let all = [&acl.principal, &acl.resource_name];
-        all.iter().any(|text| text.to_lowercase().contains(&wanted))
+        all.iter().any(|text| text.to_lowercase().contains(&filter))
     };
     let found: Vec<&AccessControlEntryRecord> = acls.iter().filter(fits).collect();
     let from: usize = visit.field("from").parse().unwrap_or(0);
@@ -191,7 +191,7 @@ fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, T
         .collect();
     authorizer.publish(&all);
     let allowed = authorizer.allows(&principal, host, operation, resource);
-    let asked = AccessRequest {
+    let request = AccessRequest {
         principal: &principal,
         host,
         operation,
@@ -199,7 +199,7 @@ fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, T
         api: ApiKey::DescribeAcls,
         now: Instant::ZERO,
     };
-    let reason = match authorizer.reason(&asked).as_str() {
+    let reason = match authorizer.reason(&request).as_str() {
         // Brokers do not reveal their super users.
         "DefaultDeny" => "no ACL allows it (super.users are not considered)".to_owned(),
         acl => acl.to_owned(),
@@ -332,7 +332,7 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
     let is_it = |acl: &AccessControlEntryRecord| {
         acl.principal == creation.principal && acl.resource_name == creation.resource_name
     };
-    ask::seen(async || {
+    queries::seen(async || {
         describe(client)
             .await
             .is_ok_and(|all| all.iter().any(is_it))
@@ -368,6 +368,6 @@ async fn remove(visit: &mut Visit) -> Result<Shown, Trouble> {
         Error::check(result.error_code, result.error_message.as_deref())?;
     }
     let client = &mut visit.client;
-    ask::seen(async || describe(client).await.is_ok_and(|all| all.len() < before)).await;
+    queries::seen(async || describe(client).await.is_ok_and(|all| all.len() < before)).await;
     visit.done("The ACL was removed.", PAGE.path)
 }

@@ -10,7 +10,7 @@ use milena_web::path;
 
 use super::group::tabs;
 use super::records::filter::time;
-use crate::ask::{self, Time};
+use crate::queries::{self, Time};
 use crate::parts::{Button, choice, count, field, form, hidden, left, many, right, search, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -78,18 +78,18 @@ async fn plan(
     );
     let client = &mut visit.client;
     let partitions = partitions(client, &topic, committed).await?;
-    let begins = ask::offsets(client, &partitions, Time::Beginning).await?;
-    let ends = ask::offsets(client, &partitions, Time::End).await?;
+    let begins = queries::offsets(client, &partitions, Time::Beginning).await?;
+    let ends = queries::offsets(client, &partitions, Time::End).await?;
     let number = || -> Result<i64, Trouble> {
         at.parse()
             .map_err(|_| Trouble::wrong(format!("{at:?} is not a number.")))
     };
-    let wanted = match to {
+    let targets = match to {
         "earliest" => begins.clone(),
         "latest" => ends.clone(),
         "time" => {
             let mut found =
-                ask::offsets(client, &partitions, Time::At(time(&at, now_millis())?)).await?;
+                queries::offsets(client, &partitions, Time::At(time(&at, now_millis())?)).await?;
             // If all records are older, the end offset is used.
             found.retain(|_, offset| *offset >= 0);
             ends.clone().into_iter().chain(found).collect()
@@ -121,7 +121,7 @@ async fn plan(
         let before = committed.get(&partition).copied();
         Some((partition, (before, offset.clamp(begin, end.max(begin)))))
     };
-    Ok(wanted.into_iter().filter_map(within).collect())
+    Ok(targets.into_iter().filter_map(within).collect())
 }
 
 /// All partitions of the topic or, without a topic, those with committed offsets. It also loads their leaders.
@@ -131,7 +131,7 @@ async fn partitions(
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Vec<TopicPartition>, Trouble> {
     if !topic.is_empty() {
-        let found = ask::topic(client, topic).await?;
+        let found = queries::topic(client, topic).await?;
         let all = found
             .partitions
             .iter()

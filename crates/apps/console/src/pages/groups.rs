@@ -23,11 +23,11 @@ pub const PAGE: Page = Page {
 const GROUPS_PER_REQUEST: usize = 1000;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
-    let wanted = visit.field("find").to_lowercase();
+    let filter = visit.field("find").to_lowercase();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut visit.client).await?;
     // Share groups have a separate page.
-    all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&wanted));
+    all.retain(|group| group.group_type != "Share" && group.id.to_lowercase().contains(&filter));
     let found = all.len();
     let shown: Vec<Listed> = all.into_iter().skip(from).take(ROWS_MAX).collect();
     let offsets = committed(&mut visit.client, &shown).await;

@@ -12,7 +12,7 @@ use crate::site::{self, Site};
 use crate::trouble::Trouble;
 
 /// Redirects to the login page, which later returns to the requested page.
-pub fn ask(request: &Request) -> Response {
+pub fn redirect(request: &Request) -> Response {
     match request.path() {
         "/" => Response::see_other("/login"),
         _ if request.method() != "GET" => Response::see_other("/login"),

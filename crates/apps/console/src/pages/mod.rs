@@ -80,8 +80,8 @@ mod tests {
 
     #[test]
     fn braces_match_one_segment() {
-        let found = |path, asked: &str| {
-            let parts: Vec<String> = asked.split(' ').map(str::to_owned).collect();
+        let found = |path, requested: &str| {
+            let parts: Vec<String> = requested.split(' ').map(str::to_owned).collect();
             names(path, &parts)
         };
         assert_eq!(

@@ -20,10 +20,10 @@ pub const PAGE: Page = Page {
 const COUNTED_MAX: usize = 20;
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
-    let wanted = visit.field("find").to_lowercase();
+    let filter = visit.field("find").to_lowercase();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut visit.client).await?;
-    all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&wanted));
+    all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&filter));
     let found = all.len();
     let shown: Vec<Listed> = all.into_iter().skip(from).take(ROWS_MAX).collect();
     let mut rows = Vec::new();

@@ -5,7 +5,7 @@ use milena_client::{Client, Error, Target, users};
 use milena_protocol::DescribeClientQuotasRequest;
 use milena_protocol::describe_client_quotas_response::EntryData;
 
-use crate::ask;
+use crate::queries;
 use crate::parts::{Button, choice, count, field, form, left, many, right, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -143,5 +143,5 @@ async fn set(visit: &mut Visit) -> Result<Shown, Trouble> {
 
 /// Waits until the quotas have changed, or until a timeout, because the same value may have been set again.
 async fn seen(client: &mut Client, before: &[EntryData]) {
-    ask::seen(async || describe(client).await.is_ok_and(|all| all != before)).await;
+    queries::seen(async || describe(client).await.is_ok_and(|all| all != before)).await;
 }

@@ -8,7 +8,7 @@ use milena_admin::reassignments::{self, Reassignment, Reassignments};
 use milena_protocol::describe_log_dirs_response::DescribeLogDirsPartition;
 use tokio::time::sleep;
 
-use crate::ask::{self, Directories, Partition};
+use crate::queries::{self, Directories, Partition};
 use crate::parts::{Button, bytes, form, hidden, left, many, right, span, table};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -34,13 +34,13 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     }
     let moves = reassignments::list(&mut visit.client, None).await?;
     visit.client.metadata("listNodes", Some(&[])).await?;
-    let directories = ask::directories(&mut visit.client, None).await;
+    let directories = queries::directories(&mut visit.client, None).await;
     let before = progress(&directories, &moves);
     let after = if before.is_empty() {
         Progress::new()
     } else {
         sleep(MEASURED).await;
-        progress(&ask::directories(&mut visit.client, None).await, &moves)
+        progress(&queries::directories(&mut visit.client, None).await, &moves)
     };
     let line = visit.tools.text("kafka-reassign-partitions", "--list", &[]);
     Shown::page(
@@ -52,7 +52,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
                     p { "Copying " (many(after.len(), "replica")) "." }
                     (copies(&before, &after))
                 }
-                @if let Some(omission) = ask::unreported(&directories) { p.soft { (omission) } }
+                @if let Some(omission) = queries::unreported(&directories) { p.soft { (omission) } }
                 @if !moves.is_empty() { h2 { "Partition reassignments" } (rows(&visit, &moves)) }
             }
             div.line { code { (line) } }

@@ -12,7 +12,7 @@ use milena_web::path;
 
 use super::topics::shown_rate;
 use super::{brokers, topic_groups};
-use crate::ask::{self, Partition, Size, Time};
+use crate::queries::{self, Partition, Size, Time};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
 use crate::trouble::Trouble;
@@ -53,7 +53,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     if visit.form.is_some() {
         return grow(&mut visit, &name).await;
     }
-    let mut topic = ask::topic(&mut visit.client, &name).await?;
+    let mut topic = queries::topic(&mut visit.client, &name).await?;
     topic
         .partitions
         .sort_by_key(|partition| partition.partition_index);
@@ -99,10 +99,10 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 
 async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details {
     let name = topic.name.clone().unwrap_or_default();
-    let directories = ask::directories(client, Some(topic)).await;
-    let sizes = ask::sizes(&directories);
+    let directories = queries::directories(client, Some(topic)).await;
+    let sizes = queries::sizes(&directories);
     let mut details = Details {
-        bytes: ask::topic_bytes(topic, &sizes),
+        bytes: queries::topic_bytes(topic, &sizes),
         sizes: sizes
             .iter()
             .map(|((_, index), size)| (*index, *size))
@@ -112,13 +112,13 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
     let indexes = topic.partitions.iter().map(|it| it.partition_index);
     let all: Vec<Partition> = indexes.map(|index| (name.clone(), index)).collect();
     // Values that the user may not read are left blank.
-    details.begins = ask::offsets(client, &all, Time::Beginning)
+    details.begins = queries::offsets(client, &all, Time::Beginning)
         .await
         .unwrap_or_default();
-    details.ends = ask::offsets(client, &all, Time::End)
+    details.ends = queries::offsets(client, &all, Time::End)
         .await
         .unwrap_or_default();
-    details.rates = ask::rates(client, all).await;
+    details.rates = queries::rates(client, all).await;
     details
 }
 
@@ -190,10 +190,10 @@ fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Markup 
 }
 
 async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
-    let wanted = visit.field("partitions");
-    let count: i32 = wanted
+    let requested = visit.field("partitions");
+    let count: i32 = requested
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{wanted} is not a valid number of partitions.")))?;
+        .map_err(|_| Trouble::wrong(format!("{requested} is not a valid number of partitions.")))?;
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
             name: Str::copy(name),

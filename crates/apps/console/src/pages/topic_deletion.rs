@@ -8,7 +8,7 @@ use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
 use milena_web::path;
 
 use super::topic::tabs;
-use crate::ask;
+use crate::queries;
 use crate::parts::{Button, check_confirmed, confirm, form, many};
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
@@ -25,7 +25,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     if visit.form.is_some() {
         return delete(&mut visit, &name).await;
     }
-    let topic = ask::topic(&mut visit.client, &name).await?;
+    let topic = queries::topic(&mut visit.client, &name).await?;
     let line = visit.tools.line(
         "kafka-topics",
         "--delete --topic {topic}",

@@ -8,7 +8,7 @@ use milena_protocol::Str;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_web::path;
 
-use crate::ask::{self, Partition, Size};
+use crate::queries::{self, Partition, Size};
 use crate::parts::{
     ROWS_MAX, bytes, choice, count, field, left, many, other_pages, right, search, switch, table,
 };
@@ -40,22 +40,22 @@ struct Topic {
 }
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
-    let wanted = visit.field("find").to_lowercase();
+    let filter = visit.field("find").to_lowercase();
     let (sort, internal) = (
         visit.field("sort").to_owned(),
         !visit.field("internal").is_empty(),
     );
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let all = visit.client.metadata("listTopics", None).await?.topics;
-    let directories = ask::directories(&mut visit.client, None).await;
-    let sizes = ask::sizes(&directories);
-    let is_wanted = |topic: &&MetadataResponseTopic| {
+    let directories = queries::directories(&mut visit.client, None).await;
+    let sizes = queries::sizes(&directories);
+    let matches = |topic: &&MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default();
-        (internal || !topic.is_internal) && name.to_lowercase().contains(&wanted)
+        (internal || !topic.is_internal) && name.to_lowercase().contains(&filter)
     };
     let mut topics: Vec<Topic> = all
         .iter()
-        .filter(is_wanted)
+        .filter(matches)
         .map(|topic| row(topic, &sizes))
         .collect();
     match sort.as_str() {
@@ -68,7 +68,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let partitions = shown
         .iter()
         .flat_map(|t| (0..t.partitions as i32).map(|p| (t.name.clone(), p)));
-    let rates = ask::rates(&mut visit.client, partitions.collect()).await;
+    let rates = queries::rates(&mut visit.client, partitions.collect()).await;
     let fields = html! {
         (field("Name", "find", visit.field("find"), "contains"))
         (choice("Sort by", "sort", &SORTS, &sort))
@@ -83,7 +83,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
                 a.button href="/new-topic" { "Create a topic" }
             }
             (topics_table(&shown, &rates))
-            @if let Some(omission) = ask::unreported(&directories) { p.soft { (omission) } }
+            @if let Some(omission) = queries::unreported(&directories) { p.soft { (omission) } }
             (other_pages(&visit.query, PAGE.path, from, found))
         },
     )
@@ -105,7 +105,7 @@ fn row(topic: &MetadataResponseTopic, sizes: &BTreeMap<(&str, i32), Size>) -> To
             .map(|p| p.replica_nodes.len())
             .max()
             .unwrap_or_default(),
-        bytes: ask::topic_bytes(topic, sizes),
+        bytes: queries::topic_bytes(topic, sizes),
         remote_bytes: partitions
             .iter()
             .filter_map(|p| size(p.partition_index).remote)
@@ -199,13 +199,13 @@ mod tests {
                 ..Default::default()
             }])
         });
-        let directories: ask::Directories = [1, 2].into_iter().zip(dirs).collect();
+        let directories: queries::Directories = [1, 2].into_iter().zip(dirs).collect();
         let topic = MetadataResponseTopic {
             name: Some("t".into()),
             partitions: vec![MetadataResponsePartition::default()],
             ..Default::default()
         };
-        topics_table(&[row(&topic, &ask::sizes(&directories))], &BTreeMap::new()).into_string()
+        topics_table(&[row(&topic, &queries::sizes(&directories))], &BTreeMap::new()).into_string()
     }
 
     #[test]

@@ -21,7 +21,7 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
     assert!(!url.contains("vault"), "{url}");
     let browser = Browser::new(&url);
     assert_eq!(
-        browser.ask("GET", "/topics", "localhost", "", "").status,
+        browser.request("GET", "/topics", "localhost", "", "").status,
         303
     );
     assert_eq!(browser.get("/login?token=guessed").status, 403);
@@ -30,7 +30,7 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
         303
     );
     assert_eq!(
-        browser.ask("GET", "/topics", "localhost", "", "").status,
+        browser.request("GET", "/topics", "localhost", "", "").status,
         200
     );
     let open = node.try_console("0.0.0.0:0").expect("it starts");
@@ -41,7 +41,7 @@ fn a_configured_token_is_required_on_loopback_and_never_shown() {
 fn a_proxy_may_pass_on_or_rewrite_the_host() {
     let node = with_users_and(&[("console.hosts", "ui.example.com")]);
     let browser = Browser::new(&node.console());
-    let log_in = |host, headers| browser.ask("POST", "/login", host, headers, NODE_LOGIN);
+    let log_in = |host, headers| browser.request("POST", "/login", host, headers, NODE_LOGIN);
     for host in ["ui.example.com", "127.0.0.1:9080"] {
         let response = log_in(host, PROXY);
         assert_eq!(response.status, 303, "{host}");
@@ -89,7 +89,7 @@ fn host_acls_apply_to_the_address_of_each_request() {
         alice.fill("/login", &[("user", "alice"), ("password", "a\"lice\\pw")]);
         let status_from = |address: &str| {
             let header = format!("X-Forwarded-For: {address}\r\n");
-            let page = alice.ask("GET", "/topics/orders/records", "localhost", &header, "");
+            let page = alice.request("GET", "/topics/orders/records", "localhost", &header, "");
             page.status
         };
         assert_eq!(status_from("192.0.2.2"), 200);

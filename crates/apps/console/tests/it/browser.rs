@@ -65,7 +65,7 @@ impl Browser {
         }
     }
 
-    pub fn ask(&self, method: &str, path: &str, host: &str, headers: &str, body: &str) -> Response {
+    pub fn request(&self, method: &str, path: &str, host: &str, headers: &str, body: &str) -> Response {
         let cookies: Vec<String> = self
             .cookies
             .borrow()
@@ -110,7 +110,7 @@ impl Browser {
 
     /// Follows redirects.
     pub fn get(&self, path: &str) -> Response {
-        let response = self.ask("GET", path, &self.address, "", "");
+        let response = self.request("GET", path, &self.address, "", "");
         match response.status {
             303 => self.get(&response.header("location")),
             _ => response,
@@ -118,7 +118,7 @@ impl Browser {
     }
 
     pub fn post(&self, path: &str, headers: &str, body: &str) -> Response {
-        self.ask("POST", path, &self.address, headers, body)
+        self.request("POST", path, &self.address, headers, body)
     }
 
     /// The session's form token.

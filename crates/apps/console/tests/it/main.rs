@@ -281,7 +281,7 @@ fn cross_site_requests_are_rejected() {
     assert_eq!(send("Origin: http://evil.example\r\n", &body), 403);
     assert_eq!(send("Origin: null\r\n", &body), 403);
     assert_eq!(send("Sec-Fetch-Site: same-site\r\n", &body), 403);
-    assert_eq!(browser.ask("GET", "/", "evil.example", "", "").status, 421);
+    assert_eq!(browser.request("GET", "/", "evil.example", "", "").status, 421);
     assert!(!browser.get("/topics").text.contains("evil"));
     assert_eq!(send("Sec-Fetch-Site: same-origin\r\n", &body), 303);
 }
@@ -290,9 +290,9 @@ fn cross_site_requests_are_rejected() {
 fn each_user_is_limited_by_their_acls() {
     let node = with_users();
     let browser = Browser::new(&node.console());
-    let asked = browser.post("/topics", "", "");
+    let redirect = browser.post("/topics", "", "");
     assert_eq!(
-        (asked.status, asked.header("location")),
+        (redirect.status, redirect.header("location")),
         (303, "/login".into())
     );
     assert!(
@@ -358,8 +358,8 @@ fn users_get_passwords_acls_and_quotas() {
     assert!(set.text.contains("password of bob was set"), "{}", set.text);
     assert!(!set.text.contains(" a b "));
 
-    let ask = "/rights?who=bob&operation=READ&kind=TOPIC&name=orders";
-    let no = browser.get(ask).text;
+    let check_path = "/rights?who=bob&operation=READ&kind=TOPIC&name=orders";
+    let no = browser.get(check_path).text;
     assert!(no.contains("<b>Denied</b>: no ACL allows it"), "{no}");
     let acl = [
         ("principal", "User:bob"),
@@ -372,7 +372,7 @@ fn users_get_passwords_acls_and_quotas() {
     ];
     let added = browser.send("/rights", &acl);
     assert!(added.text.contains("The ACL was added."), "{}", added.text);
-    let yes = browser.get(ask).text;
+    let yes = browser.get(check_path).text;
     assert!(
         yes.contains("<b>Allowed</b>") && yes.contains("resourceName=ord,"),
         "{yes}"
@@ -384,7 +384,7 @@ fn users_get_passwords_acls_and_quotas() {
         ("host", "*"),
     ];
     browser.send("/rights", &same);
-    assert!(browser.get(ask).text.contains("<b>Denied</b>"));
+    assert!(browser.get(check_path).text.contains("<b>Denied</b>"));
 
     let quota = [
         ("user", "bob"),

@@ -23,7 +23,7 @@ const SERVER_FILE: &str = "/etc/milena/node/server.properties";
 const CLIENT_PORT: u16 = 9092;
 pub const EXTERNAL_PORT: u16 = 9095;
 /// How many brokers are asked for the id of a cluster that has no record.
-const BROKERS_ASKED_MAX: i32 = 3;
+const BROKERS_QUERIED_MAX: i32 = 3;
 /// Long enough for the remaining controllers to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -81,7 +81,7 @@ impl Cluster for Kubernetes<'_> {
     fn running_id(&self) -> Result<Option<String>, String> {
         let clients = [
             self.release.controller_client()?,
-            self.release.broker_client(0..BROKERS_ASKED_MAX)?,
+            self.release.broker_client(0..BROKERS_QUERIED_MAX)?,
         ];
         Ok(clients.into_iter().find_map(|mut client| {
             let cluster = milena_client::run(client.describe_cluster(false));

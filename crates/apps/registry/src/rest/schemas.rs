@@ -127,8 +127,8 @@ pub fn list(call: &Call, _: [&str; 2]) -> Result<Outcome> {
             .members()
             .iter()
             .flat_map(|it| it.1.items());
-        let wanted = call.parameter("ruleType").filter(|it| !it.is_empty());
-        wanted.is_none() || rules.any(|rule| rule.text("type") == wanted)
+        let requested = call.parameter("ruleType").filter(|it| !it.is_empty());
+        requested.is_none() || rules.any(|rule| rule.text("type") == requested)
     };
     let page = call.page(versions.filter(has_rule), SCHEMAS_MAX)?;
     let (mut described, mut bytes) = (Vec::new(), 0);

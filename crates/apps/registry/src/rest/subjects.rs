@@ -98,9 +98,9 @@ pub fn by_metadata(call: &Call, [name, _]: [&str; 2]) -> Result<Outcome> {
     let subject = authorized(call, Operation::Describe, name)?;
     call.state.require_subject(&subject, call.filter())?;
     let matches = |version: &&Version| {
-        let mut wanted = call.parameters("key").zip(call.parameters("value"));
+        let mut requested = call.parameters("key").zip(call.parameters("value"));
         let properties = version.schema.definition.metadata.get("properties");
-        properties.is_some_and(|it| wanted.all(|(key, value)| it.text(key) == Some(value)))
+        properties.is_some_and(|it| requested.all(|(key, value)| it.text(key) == Some(value)))
     };
     let found = call.state.versions(&subject, call.filter()).rfind(matches);
     call.describe_without(found.ok_or(Error::SchemaNotFound(None))?, &[])

@@ -80,7 +80,7 @@ impl Store {
     pub async fn catch_up(&self) -> Result<Arc<Snapshot>> {
         loop {
             let was_found = self.current().topic.is_some();
-            let end: End = retry(async || ask(&self.ends, |reply| reply).await).await?;
+            let end: End = retry(async || call(&self.ends, |reply| reply).await).await?;
             let Some((id, offset)) = end.position else {
                 if was_found {
                     let why = "its topic was deleted; restore it, or restart the registry to begin without schemas";
@@ -100,7 +100,7 @@ impl Store {
 
     /// Creates the topic if necessary. Returns why this registry must not write, if there is a reason.
     pub async fn prepare(&self) -> Result<Option<String>> {
-        retry(async || ask(&self.commands, Command::Prepare).await).await
+        retry(async || call(&self.commands, Command::Prepare).await).await
     }
 
     /// Makes one attempt to append a batch.
@@ -109,7 +109,7 @@ impl Store {
         sequence: i32,
         records: Arc<[Record]>,
     ) -> std::result::Result<(), KafkaError> {
-        ask(&self.commands, |reply| {
+        call(&self.commands, |reply| {
             Command::Append(sequence, records, reply)
         })
         .await
@@ -138,7 +138,7 @@ pub fn failure(error: KafkaError) -> Error {
     }
 }
 
-async fn ask<M, T>(
+async fn call<M, T>(
     queue: &mpsc::Sender<M>,
     message: impl FnOnce(Reply<T>) -> M,
 ) -> std::result::Result<T, KafkaError> {

@@ -140,8 +140,8 @@ impl Topic {
 
     /// Returns the offset for [`EARLIEST`] or [`LATEST`].
     pub async fn offset(&mut self, which: i64) -> Result<i64, Error> {
-        let asked = BTreeMap::from([((self.name.clone(), 0), which)]);
-        let found = list_offsets(&mut self.client, &asked, false).await?;
+        let requested = BTreeMap::from([((self.name.clone(), 0), which)]);
+        let found = list_offsets(&mut self.client, &requested, false).await?;
         Ok(only(found.into_values())?.0)
     }
 
@@ -212,9 +212,9 @@ impl Topic {
     }
 
     /// Creates the topic unless it exists.
-    pub async fn create(&mut self, wanted_replicas: i16) -> Result<(), Error> {
+    pub async fn create(&mut self, desired_replicas: i16) -> Result<(), Error> {
         let brokers = self.client.nodes().len().clamp(1, i16::MAX as usize);
-        let replicas = wanted_replicas.min(brokers as i16);
+        let replicas = desired_replicas.min(brokers as i16);
         let config = |name: &'static str, value: String| CreatableTopicConfig {
             name: name.into(),
             value: Some(value.into()),

@@ -1,7 +1,7 @@
 //! `kafka-acls`: shows, adds and removes ACLs.
 
 pub mod flags;
-pub mod wanted;
+pub mod bindings;
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -17,7 +17,7 @@ use crate::connect;
 use crate::options::Options;
 use crate::say::{self, Stop, out};
 use flags::SPEC;
-use wanted::{Acls, Entry, Pattern};
+use bindings::{Acls, Entry, Pattern};
 
 pub fn main(args: Vec<String>) -> i32 {
     say::finish(&SPEC, run(&args))
@@ -55,14 +55,14 @@ fn client(options: &Options) -> Result<Client, Stop> {
 }
 
 fn change(options: &Options) -> Result<i32, Stop> {
-    let pattern_type = wanted::pattern_type(options)?;
+    let pattern_type = bindings::pattern_type(options)?;
     let adds = options.has("add");
     if adds && !matches!(pattern_type, PatternType::Literal | PatternType::Prefixed) {
         return Err(Stop::Usage(format!(
             "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
         )));
     }
-    let acls = wanted::acls(options)?;
+    let acls = bindings::acls(options)?;
     if adds && acls.values().any(BTreeSet::is_empty) {
         let text =
             "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.";
@@ -187,8 +187,8 @@ async fn remove(mut client: Client, acls: Acls) -> Result<(), Error> {
 }
 
 fn list(options: &Options) -> Result<i32, Stop> {
-    let patterns = wanted::patterns(options)?;
-    let principals = wanted::principals(options, "principal")?;
+    let patterns = bindings::patterns(options)?;
+    let principals = bindings::principals(options, "principal")?;
     let client = client(options)?;
     let found = crate::progress::run(find(client, patterns)).map_err(shown)?;
     if principals.is_empty() {
@@ -201,9 +201,9 @@ fn list(options: &Options) -> Result<i32, Stop> {
     Ok(0)
 }
 
-fn show(acls: &Acls, wanted: impl Fn(&Entry) -> bool) {
+fn show(acls: &Acls, include: impl Fn(&Entry) -> bool) {
     for (pattern, entries) in acls {
-        let mut entries = entries.iter().filter(|entry| wanted(entry)).peekable();
+        let mut entries = entries.iter().filter(|entry| include(entry)).peekable();
         if entries.peek().is_some() {
             out(format_args!(
                 "Current ACLs for resource `{pattern}`:\n{}\n\n",

@@ -91,17 +91,17 @@ struct JmxQuery {
 async fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     say::help_or_version(&options)?;
-    let wanted = JmxQuery::of(&options)?;
-    let source = Source::of(&options, &wanted.names)?;
+    let jmx_query = JmxQuery::of(&options)?;
+    let source = Source::of(&options, &jmx_query.names)?;
     let interval: i64 = options.number("reporting-interval")?.unwrap_or(2000);
     let is_once = interval < 0 || options.has("one-time");
     err(format_args!(
         "Trying to connect to JMX url: {}\n",
         source.name
     ));
-    let mut look = first_look(&source, &wanted, options.has("wait")).await?;
+    let mut look = first_look(&source, &jmx_query, options.has("wait")).await?;
     let keys: Vec<String> = look.keys().cloned().collect();
-    if wanted.format == "original" {
+    if jmx_query.format == "original" {
         let titles = ["time"].into_iter().chain(keys.iter().map(String::as_str));
         let titles: Vec<String> = titles.map(|key| format!("\"{key}\"")).collect();
         out(format_args!("{}\n", titles.join(",")));
@@ -110,30 +110,30 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
         let begun = Instant::now();
         // As in Kafka, nothing is printed while an attribute from the first sample is missing.
         if look.len() == keys.len() {
-            wanted.print(&look)?;
+            jmx_query.print(&look)?;
         }
         if is_once {
             return Ok(0);
         }
         let interval = Duration::from_millis(interval.unsigned_abs());
         sleep(interval.saturating_sub(begun.elapsed())).await;
-        look = wanted.choose(source.ask().await.map_err(|failure| failure.why)?);
+        look = jmx_query.choose(source.fetch().await.map_err(|failure| failure.why)?);
         look.retain(|key, _| keys.binary_search(key).is_ok());
     }
 }
 
-async fn first_look(source: &Source, wanted: &JmxQuery, waits: bool) -> Result<Look, Stop> {
+async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Result<Look, Stop> {
     let begun = Instant::now();
     loop {
         let is_late = begun.elapsed() >= WITHIN;
-        match source.ask().await {
+        match source.fetch().await {
             Ok(look) => {
-                let missing = wanted.missing(&look);
+                let missing = jmx_query.missing(&look);
                 if !waits || missing.is_empty() {
-                    let look = wanted.choose(look);
+                    let look = jmx_query.choose(look);
                     let none = format!(
                         "No matched attributes for the queried objects [{}].",
-                        wanted.names.join(", ")
+                        jmx_query.names.join(", ")
                     );
                     return if look.is_empty() {
                         Err(none.into())

@@ -69,7 +69,7 @@ impl Source {
         })
     }
 
-    pub async fn ask(&self) -> Result<Look, Failure> {
+    pub async fn fetch(&self) -> Result<Look, Failure> {
         let mut request = Request::get(self.url.clone())
             .header("Accept", "application/json")
             .timeout(TIMEOUT)

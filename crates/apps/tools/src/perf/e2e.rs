@@ -220,9 +220,9 @@ async fn starts(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32),
         topics::make(client, new).await.map_err(stop)?;
         partitions = vec![0];
     }
-    let asked = partitions.into_iter();
-    let asked = asked.map(|partition| ((topic.clone(), partition), offsets::LATEST));
-    let ends = offsets::look_up(client, &asked.collect()).await;
+    let requested = partitions.into_iter();
+    let requested = requested.map(|partition| ((topic.clone(), partition), offsets::LATEST));
+    let ends = offsets::look_up(client, &requested.collect()).await;
     let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
     let starts: Result<_, Error> = ends.map_err(stop)?.into_iter().map(start).collect();
     starts.map_err(stop)

@@ -6,7 +6,7 @@ use crate::subcommands::{Parsed, Refused, Tool};
 
 /// Parses a command line. The flags in `many` take all values up to the next flag.
 pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop> {
-    let asks = args.iter().any(|arg| arg == "-h" || arg == "--help");
+    let has_help = args.iter().any(|arg| arg == "-h" || arg == "--help");
     let mut line = vec![tool.commands[0].name.to_owned()];
     let mut collecting: Option<&str> = None;
     for arg in args {
@@ -23,12 +23,12 @@ pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop
         }
     }
     // As in Kafka, an empty command line prints the usage and is not an error.
-    if args.is_empty() || asks {
+    if args.is_empty() || has_help {
         let help = tool.parse(&[tool.commands[0].name.to_owned(), "--help".to_owned()]);
         if let Err(Refused::Help(text)) = help {
             out(without_command(tool, &text));
         }
-        return Err(Stop::Status(if asks { 1 } else { 0 }));
+        return Err(Stop::Status(if has_help { 1 } else { 0 }));
     }
     tool.parse(&line).map_err(|refused| refusal(tool, refused))
 }

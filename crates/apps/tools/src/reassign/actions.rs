@@ -79,8 +79,8 @@ impl At {
     ) -> Result<BTreeMap<Replica, String>, Error> {
         let named: BTreeSet<i32> = of.values().flatten().copied().collect();
         let live = live.iter().map(|(id, _)| *id);
-        let asked = live.filter(|id| named.contains(id)).collect();
-        let found = cluster::dirs(&mut self.client, &asked).await?;
+        let brokers = live.filter(|id| named.contains(id)).collect();
+        let found = cluster::dirs(&mut self.client, &brokers).await?;
         let current = found
             .into_iter()
             .filter_map(|(replica, (dir, _))| Some((replica, dir?)));

@@ -174,8 +174,8 @@ async fn look_up(
     partitions: &BTreeSet<TopicPartition>,
     time: i64,
 ) -> Result<Plan, Failure> {
-    let asked = partitions.iter().map(|tp| (tp.clone(), time)).collect();
-    let found = offsets::look_up(client, &asked).await?;
+    let requested = partitions.iter().map(|tp| (tp.clone(), time)).collect();
+    let found = offsets::look_up(client, &requested).await?;
     let found: Result<Plan, Error> = found
         .into_iter()
         .map(|(tp, offset)| Ok((tp, offset?)))

@@ -109,14 +109,14 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         out(existing::instructions(&directory, &members, &admin));
         return Ok(0);
     }
-    let nodes = nodes(&asked(&options)?)?;
+    let nodes = nodes(&node_hosts(&options)?)?;
     files::write(&made(&directory, &nodes, &names, &admin, &cluster)?)?;
     out(told(&directory, &nodes, &admin, &cluster, &mut random));
     Ok(0)
 }
 
 /// The hosts from `--nodes`, or from a prompt on the terminal.
-fn asked(options: &Options) -> Result<String, Stop> {
+fn node_hosts(options: &Options) -> Result<String, Stop> {
     if let Some(nodes) = options.value("nodes")? {
         return Ok(nodes.into());
     }

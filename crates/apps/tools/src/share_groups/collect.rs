@@ -52,11 +52,11 @@ pub struct Offsets {
 /// Share groups on all brokers, sorted by id.
 pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<Listed>, Error> {
     let groups = collect::list_all(client).await?.into_iter();
-    let wanted = |group: &Listed| {
+    let is_selected = |group: &Listed| {
         let by_state = states.is_empty() || states.contains(&group.state);
         group.group_type == "Share" && by_state
     };
-    Ok(groups.filter(wanted).collect())
+    Ok(groups.filter(is_selected).collect())
 }
 
 /// Describes a group without its offsets. Fails if the group does not exist.
@@ -65,7 +65,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
         group_ids: vec![Str::copy(id)],
         ..Default::default()
     };
-    let ask = async |client: &mut Client, node: &Node| {
+    let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
         let response = connection.call(&request).await?;
         let group = response.groups.first().ok_or_else(|| missing(id))?;
@@ -83,7 +83,7 @@ pub async fn describe(client: &mut Client, id: &str) -> Result<Group, Error> {
             offsets: BTreeMap::new(),
         })
     };
-    at_coordinator(client, id, "describeShareGroups", ask).await
+    at_coordinator(client, id, "describeShareGroups", call).await
 }
 
 fn member(member: &share_group_describe_response::Member) -> Member {
@@ -109,7 +109,7 @@ pub async fn offsets(
     let request = DescribeShareGroupOffsetsRequest {
         groups: vec![group],
     };
-    let ask = async |client: &mut Client, node: &Node| {
+    let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
         let response = connection.call(&request).await?;
         let group = response.groups.first().ok_or_else(|| missing(id))?;
@@ -123,7 +123,7 @@ pub async fn offsets(
         }
         Ok(places)
     };
-    at_coordinator(client, id, "listShareGroupOffsets", ask).await
+    at_coordinator(client, id, "listShareGroupOffsets", call).await
 }
 
 /// Negative values mean unknown.

@@ -70,11 +70,11 @@ impl Group {
 /// Streams groups on all brokers, sorted by id.
 pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<Listed>, Error> {
     let groups = collect::list_all(client).await?.into_iter();
-    let wanted = |group: &Listed| {
+    let is_selected = |group: &Listed| {
         let by_state = states.is_empty() || states.contains(&group.state);
         group.group_type == "Streams" && by_state
     };
-    Ok(groups.filter(wanted).collect())
+    Ok(groups.filter(is_selected).collect())
 }
 
 /// Describes a group. Fails if it does not exist.
@@ -84,7 +84,7 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
         include_topology_description: with_nodes,
         ..Default::default()
     };
-    let ask = async |client: &mut Client, node: &Node| {
+    let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
         let response = connection.call(&request).await?;
         let told = response.groups.into_iter().next();
@@ -93,7 +93,7 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
         let coordinator = collect::coordinator(node);
         Ok(Group { coordinator, told })
     };
-    at_coordinator(client, id, "describeStreamsGroups", ask).await
+    at_coordinator(client, id, "describeStreamsGroups", call).await
 }
 
 /// The group's position in the partitions that its members currently read.

@@ -233,13 +233,13 @@ async fn live_brokers(client: &mut Client) -> Result<BTreeSet<i32>, Error> {
 }
 
 async fn add_reassignments(client: &mut Client, topics: &mut [Topic]) -> Result<(), Error> {
-    let asked = topics.iter().map(|topic| ListPartitionReassignmentsTopics {
+    let requested = topics.iter().map(|topic| ListPartitionReassignmentsTopics {
         name: Str::copy(&topic.name),
         partition_indexes: topic.partitions.iter().map(|p| p.index).collect(),
     });
     let request = ListPartitionReassignmentsRequest {
         timeout_ms: client.config().request_timeout.as_millis() as i32,
-        topics: Some(asked.collect()),
+        topics: Some(requested.collect()),
     };
     let call = client.call("listPartitionReassignments", Target::Controller, &request);
     let response = match call.await {

@@ -7,7 +7,7 @@ use milena_client::{Client, Error};
 use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
 
-use super::{TOOL, ask, failed};
+use super::{TOOL, requests, failed};
 use crate::pretty;
 use crate::subcommands::Parsed;
 
@@ -67,7 +67,7 @@ impl Search {
         }
         let ids: Vec<i64> = producers.into_iter().collect();
         let what = format!("Failed to list transactions for {} producers", ids.len());
-        let listed = ask::list(client, -1, None, &ids).await;
+        let listed = requests::list(client, -1, None, &ids).await;
         let listed = listed.map_err(failed(&what))?;
         let mut expected = BTreeMap::new();
         for listed in &listed {
@@ -115,7 +115,7 @@ impl Search {
         let what = format!("Failed to describe producers for {count} partitions on broker {at}");
         let mut found = Vec::new();
         for partition in partitions {
-            let producers = ask::producers(client, partition, self.broker).await;
+            let producers = requests::producers(client, partition, self.broker).await;
             let now_ms = milena_client::now_millis();
             let is_old = |p: &ProducerState| {
                 p.current_txn_start_offset >= 0 && now_ms - p.last_timestamp > self.longer_than_ms
@@ -133,8 +133,8 @@ impl Search {
 
 /// The partitions of a transaction; none if the transactional id is unknown.
 async fn described(client: &mut Client, id: &Str) -> Result<BTreeSet<TopicPartition>, Error> {
-    match ask::describe(client, id).await {
-        Ok((_, state)) => Ok(ask::partitions_of(&state)),
+    match requests::describe(client, id).await {
+        Ok((_, state)) => Ok(requests::partitions_of(&state)),
         Err(error) if error.code() == Some(ErrorCode::TransactionalIdNotFound) => {
             Ok(BTreeSet::new())
         }

@@ -1,6 +1,6 @@
 //! `kafka-transactions`: shows transactions and their producers, and aborts hanging transactions (KIP-664).
 
-mod ask;
+mod requests;
 pub(crate) mod hanging;
 mod state;
 
@@ -10,8 +10,8 @@ use milena_protocol::Str;
 use milena_protocol::describe_producers_response::ProducerState;
 use milena_protocol::describe_transactions_response::TransactionState;
 
-use self::ask::Abort;
-pub(crate) use self::ask::partitions_of;
+use self::requests::Abort;
+pub(crate) use self::requests::partitions_of;
 pub(crate) use self::state::with_state_name;
 use crate::say::{self, out};
 use crate::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Tool, arg};
@@ -238,7 +238,7 @@ impl Work {
                 duration_ms,
                 pattern,
             } => {
-                let found = ask::list(client, duration_ms, pattern.as_ref(), &[]).await;
+                let found = requests::list(client, duration_ms, pattern.as_ref(), &[]).await;
                 out(listing(
                     &found.map_err(failed("Failed to list transactions"))?,
                 ));
@@ -247,7 +247,7 @@ impl Work {
                 let what =
                     format!("Failed to describe transaction state of transactional-id `{id}`");
                 let (coordinator, state) =
-                    ask::describe(client, &id).await.map_err(failed(&what))?;
+                    requests::describe(client, &id).await.map_err(failed(&what))?;
                 out(description(
                     coordinator,
                     &state,
@@ -257,7 +257,7 @@ impl Work {
             Work::DescribeProducers { of, broker } => {
                 let at = broker.map_or("leader".into(), |id| format!("broker {id}"));
                 let what = format!("Failed to describe producers for partition {of} on {at}");
-                let found = ask::producers(client, &of, broker).await;
+                let found = requests::producers(client, &of, broker).await;
                 out(producers(&found.map_err(failed(&what))?));
             }
             Work::AbortAt { of, start } => {
@@ -271,7 +271,7 @@ impl Work {
             }
             Work::Terminate(id) => {
                 let what = format!("Failed to force terminate transactionalId `{id}`");
-                ask::terminate(client, &id).await.map_err(failed(&what))?;
+                requests::terminate(client, &id).await.map_err(failed(&what))?;
             }
         }
         Ok(())
@@ -310,7 +310,7 @@ pub(crate) fn listing(found: &[Listed]) -> String {
 pub(crate) fn description(coordinator: i32, state: &TransactionState, now_ms: i64) -> String {
     let started = Some(state.transaction_start_time_ms).filter(|at| *at >= 0);
     let or_none = |ms: Option<i64>| ms.map_or("None".into(), |ms| ms.to_string());
-    let partitions = ask::partitions_of(state);
+    let partitions = requests::partitions_of(state);
     let partitions: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     let row = vec![
         coordinator.to_string(),

@@ -115,7 +115,7 @@ impl Harness {
         decision
     }
 
-    pub fn ask(&mut self, request: impl Into<ControllerRequest>, version: i16) -> Decision {
+    pub fn send(&mut self, request: impl Into<ControllerRequest>, version: i16) -> Decision {
         let ctx = RequestContext {
             version,
             forwarded: true,
@@ -160,9 +160,9 @@ impl Harness {
     fn serve_queries(&mut self) -> bool {
         let queries = self.controller.take_log_end_queries();
         for query in &queries {
-            let asked = query.partitions.iter();
-            let asked = asked.filter(|_| !self.mute.contains(&query.broker));
-            let ends = asked.map(|a| (a.id, self.log_end(query.broker, a.id)));
+            let requested = query.partitions.iter();
+            let requested = requested.filter(|_| !self.mute.contains(&query.broker));
+            let ends = requested.map(|a| (a.id, self.log_end(query.broker, a.id)));
             let ends = ends.collect();
             self.controller.on_log_ends(query, &ends, self.now);
         }

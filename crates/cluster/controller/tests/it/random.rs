@@ -75,7 +75,7 @@ impl World {
             previous_broker_epoch: if clean { process.epoch } else { -1 },
             ..BrokerRegistrationRequest::default()
         };
-        let decision = self.harness.ask(request, 4);
+        let decision = self.harness.send(request, 4);
         let response: BrokerRegistrationResponse = response_of(decision);
         if response.error_code == 0 {
             let process = self.processes.get_mut(&id).unwrap();
@@ -95,7 +95,7 @@ impl World {
             want_shut_down: shut_down,
             ..BrokerHeartbeatRequest::default()
         };
-        let response: BrokerHeartbeatResponse = response_of(self.harness.ask(request, 2));
+        let response: BrokerHeartbeatResponse = response_of(self.harness.send(request, 2));
         if response.should_shut_down {
             self.processes.get_mut(&id).unwrap().alive = false;
         }
@@ -145,7 +145,7 @@ impl World {
                     topic_partitions: None,
                     timeout_ms: 0,
                 };
-                self.harness.ask(request, 2);
+                self.harness.send(request, 2);
             }
         }
     }
@@ -176,7 +176,7 @@ impl World {
             }],
             ..CreateTopicsRequest::default()
         };
-        self.harness.ask(request, 7);
+        self.harness.send(request, 7);
     }
 
     fn grow_or_delete(&mut self, name: Str) {
@@ -202,7 +202,7 @@ impl World {
             };
             request.into()
         };
-        self.harness.ask(request, 3);
+        self.harness.send(request, 3);
     }
 
     fn alter_partition(&mut self) {
@@ -242,7 +242,7 @@ impl World {
                 partitions: vec![partition],
             }],
         };
-        self.harness.ask(request, 2);
+        self.harness.send(request, 2);
     }
 
     fn reassign(&mut self) {
@@ -263,7 +263,7 @@ impl World {
             }],
             ..AlterPartitionReassignmentsRequest::default()
         };
-        self.harness.ask(request, 1);
+        self.harness.send(request, 1);
     }
 
     fn configure(&mut self) {
@@ -289,7 +289,7 @@ impl World {
             }],
             validate_only: self.prng.chance(1, 4),
         };
-        self.harness.ask(request, 1);
+        self.harness.send(request, 1);
     }
 
     fn assign(&mut self) {
@@ -311,7 +311,7 @@ impl World {
                 }],
             }],
         };
-        self.harness.ask(request, 0);
+        self.harness.send(request, 0);
     }
 
     /// Starts all brokers and keeps them alive. Then each partition that can have a leader has one.
@@ -339,7 +339,7 @@ impl World {
                     want_shut_down: leaving,
                     ..BrokerHeartbeatRequest::default()
                 };
-                let response: BrokerHeartbeatResponse = response_of(self.harness.ask(request, 2));
+                let response: BrokerHeartbeatResponse = response_of(self.harness.send(request, 2));
                 // The broker is in controlled shutdown or permanently fenced, so it must be restarted.
                 if response.error_code != 0 || response.should_shut_down {
                     self.processes.get_mut(&id).unwrap().alive = false;

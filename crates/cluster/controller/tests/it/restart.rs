@@ -42,7 +42,7 @@ fn register_at(
         previous_broker_epoch: -1,
         ..BrokerRegistrationRequest::default()
     };
-    response_of(harness.ask(request, 4))
+    response_of(harness.send(request, 4))
 }
 
 /// A controller and a broker that sends heartbeats.
@@ -57,7 +57,7 @@ fn alive() -> (Harness, BrokerRegistrationResponse) {
         current_metadata_offset: harness.end.0 - 1,
         ..BrokerHeartbeatRequest::default()
     };
-    harness.ask(beat, 1);
+    harness.send(beat, 1);
     (harness, first)
 }
 

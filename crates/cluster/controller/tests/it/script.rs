@@ -298,7 +298,7 @@ impl Script {
             log_dirs,
             previous_broker_epoch: words.number("previous").unwrap_or(-1),
         };
-        let mut decision = self.harness.ask(request, 4);
+        let mut decision = self.harness.send(request, 4);
         let response: BrokerRegistrationResponse = response_of(decision.clone());
         for (record, _) in &mut decision.records {
             if let MetadataRecord::RegisterBroker(record) = record {
@@ -327,7 +327,7 @@ impl Script {
             offline_log_dirs: offline.iter().map(|name| self.id(name)).collect(),
             cordoned_log_dirs: cordoned.map(|c| c.iter().map(|name| self.id(name)).collect()),
         };
-        let decision = self.harness.ask(request, 2);
+        let decision = self.harness.send(request, 2);
         let response: BrokerHeartbeatResponse = response_of(decision.clone());
         let fact = match response.error_code {
             0 => format!(
@@ -341,7 +341,7 @@ impl Script {
 
     fn unregister(&mut self, words: &Words) -> String {
         let broker_id = words.plain[0].parse().unwrap();
-        let decision = self.harness.ask(UnregisterBrokerRequest { broker_id }, 0);
+        let decision = self.harness.send(UnregisterBrokerRequest { broker_id }, 0);
         let response: UnregisterBrokerResponse = response_of(decision.clone());
         let fact = error(response.error_code, response.error_message.as_ref());
         self.decision_text(&[fact], &decision)
@@ -353,7 +353,7 @@ impl Script {
             incarnation_id: self.id(words.keyed.get("incarnation").unwrap_or(&"i1")),
             ..ControllerRegistrationRequest::default()
         };
-        let decision = self.harness.ask(request, 0);
+        let decision = self.harness.send(request, 0);
         let response: ControllerRegistrationResponse = response_of(decision.clone());
         let fact = error(response.error_code, response.error_message.as_ref());
         self.decision_text(&[fact], &decision)
@@ -363,7 +363,7 @@ impl Script {
         let controller_id = words.plain[0].parse().unwrap();
         let decision = self
             .harness
-            .ask(UnregisterControllerRequest { controller_id }, 0);
+            .send(UnregisterControllerRequest { controller_id }, 0);
         let response: UnregisterControllerResponse = response_of(decision.clone());
         let fact = error(response.error_code, response.error_message.as_ref());
         self.decision_text(&[fact], &decision)
@@ -400,7 +400,7 @@ impl Script {
             validate_only: words.has("validate"),
             ..CreateTopicsRequest::default()
         };
-        let decision = self.harness.ask(request, 7);
+        let decision = self.harness.send(request, 7);
         let response: CreateTopicsResponse = response_of(decision.clone());
         let facts: Vec<String> = response
             .topics
@@ -437,7 +437,7 @@ impl Script {
             topics,
             ..DeleteTopicsRequest::default()
         };
-        let decision = self.harness.ask(request, 6);
+        let decision = self.harness.send(request, 6);
         let response: DeleteTopicsResponse = response_of(decision.clone());
         let fact = |r: &delete_topics_response::DeletableTopicResult| {
             let name = r.name.as_deref().unwrap_or("null");
@@ -476,7 +476,7 @@ impl Script {
             validate_only: words.has("validate"),
             ..CreatePartitionsRequest::default()
         };
-        let decision = self.harness.ask(request, 3);
+        let decision = self.harness.send(request, 3);
         let response: CreatePartitionsResponse = response_of(decision.clone());
         let results = response.results.iter();
         let facts: Vec<String> = results
@@ -553,7 +553,7 @@ impl Script {
             resources: names.map(resource).collect(),
             validate_only: words.has("validate"),
         };
-        let decision = self.harness.ask(request, 1);
+        let decision = self.harness.send(request, 1);
         let response: IncrementalAlterConfigsResponse = response_of(decision.clone());
         let results = response.responses.iter();
         let facts: Vec<String> = results
@@ -581,7 +581,7 @@ impl Script {
             resources: vec![resource],
             validate_only: false,
         };
-        let decision = self.harness.ask(request, 2);
+        let decision = self.harness.send(request, 2);
         let response: AlterConfigsResponse = response_of(decision.clone());
         let result = &response.responses[0];
         self.decision_text(
@@ -627,7 +627,7 @@ impl Script {
                 partitions: vec![partition],
             }],
         };
-        let decision = self.harness.ask(request, 3);
+        let decision = self.harness.send(request, 3);
         let response: AlterPartitionResponse = response_of(decision.clone());
         let fact = match response.topics.first().map(|t| &t.partitions[0]) {
             None => error(response.error_code, None),
@@ -662,7 +662,7 @@ impl Script {
         };
         let decision = self
             .harness
-            .ask(request, if words.has("v1") { 1 } else { 2 });
+            .send(request, if words.has("v1") { 1 } else { 2 });
         let response: UpdateFeaturesResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, response.error_message.as_ref())];
         for result in &response.results {
@@ -697,7 +697,7 @@ impl Script {
             broker_id,
             broker_epoch: self.epoch(words, broker_id),
         };
-        let decision = self.harness.ask(request, 0);
+        let decision = self.harness.send(request, 0);
         let response: AllocateProducerIdsResponse = response_of(decision.clone());
         let fact = match response.error_code {
             0 => format!(

@@ -116,8 +116,8 @@ impl MetadataSnapshots {
         let read = || -> io::Result<Bytes> {
             let file = self.disk.open(&path, OpenMode::Read)?;
             let left = file.len()?.saturating_sub(position);
-            let wanted = left.min(max_bytes as u64) as usize;
-            let mut bytes = BytesMut::zeroed(wanted);
+            let length = left.min(max_bytes as u64) as usize;
+            let mut bytes = BytesMut::zeroed(length);
             file.read_exact_at(&mut bytes, position)?;
             Ok(bytes.freeze())
         };

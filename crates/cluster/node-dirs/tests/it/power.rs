@@ -16,8 +16,8 @@ use crate::replica::{Replica, at, request};
 const DIR: &str = "/data";
 /// The number of random outcomes to try for each crash point.
 fn outcomes() -> u64 {
-    let asked = std::env::var("MILENA_OUTCOMES").ok();
-    asked.and_then(|asked| asked.parse().ok()).unwrap_or(1)
+    let configured = std::env::var("MILENA_OUTCOMES").ok();
+    configured.and_then(|configured| configured.parse().ok()).unwrap_or(1)
 }
 
 fn disk_of(sim: &SimDisk) -> Arc<dyn Disk> {

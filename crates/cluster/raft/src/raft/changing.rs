@@ -82,7 +82,7 @@ impl Raft {
     }
 
     fn voter_to_add(&self, request: &AddRaftVoterRequest) -> Result<(Voter, Peer), VoterRefusal> {
-        self.check_asked(request.cluster_id.as_deref())?;
+        self.check_cluster_and_leader(request.cluster_id.as_deref())?;
         let key = ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id);
         if request.voter_id < 0 || key.directory.is_none() {
             let why = "Add voter request didn't include a valid voter";
@@ -140,7 +140,7 @@ impl Raft {
     }
 
     /// Checks that the request is for this cluster, and that this node leads.
-    fn check_asked(&self, cluster: Option<&str>) -> Result<(), VoterRefusal> {
+    fn check_cluster_and_leader(&self, cluster: Option<&str>) -> Result<(), VoterRefusal> {
         if let Err(code) = self.check_cluster(cluster) {
             let why = format!(
                 "The given id \"{}\" doesn't match the cluster id \"{}\"",
@@ -311,7 +311,7 @@ impl Raft {
     }
 
     fn voters_without(&self, request: &RemoveRaftVoterRequest) -> Result<VoterSet, VoterRefusal> {
-        self.check_asked(request.cluster_id.as_deref())?;
+        self.check_cluster_and_leader(request.cluster_id.as_deref())?;
         let key = ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id);
         if request.voter_id < 0 || key.directory.is_none() {
             let why = "Remove voter request didn't include a valid voter";

@@ -283,17 +283,17 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<VoteResponse, Fault> {
-        let asked = match self.vote_partition(&request) {
+        let requested = match self.vote_partition(&request) {
             Ok(partition) => partition.clone(),
             Err(error) => return Ok(self.vote_refused(error)),
         };
-        let epoch = Epoch(asked.replica_epoch);
-        let last = OffsetAndEpoch::new(asked.last_offset, asked.last_offset_epoch);
+        let epoch = Epoch(requested.replica_epoch);
+        let last = OffsetAndEpoch::new(requested.last_offset, requested.last_offset_epoch);
         let impossible = last.offset.0 < 0
             || last.epoch.0 < 0
-            || (asked.pre_vote && last.epoch > epoch)
-            || (!asked.pre_vote && last.epoch >= epoch);
-        if impossible || asked.replica_id < 0 {
+            || (requested.pre_vote && last.epoch > epoch)
+            || (!requested.pre_vote && last.epoch >= epoch);
+        if impossible || requested.replica_id < 0 {
             return Ok(self.vote_response(ErrorCode::InvalidRequest, false));
         }
         if epoch < self.epoch {
@@ -302,14 +302,14 @@ impl Raft {
         if epoch > self.epoch {
             self.become_unattached(epoch, now, out)?;
         }
-        if !self.is_meant(request.voter_id, asked.voter_directory_id) {
+        if !self.is_meant(request.voter_id, requested.voter_directory_id) {
             return Ok(self.vote_response(ErrorCode::InvalidVoterKey, false));
         }
-        let candidate = ReplicaKey::new(BrokerId(asked.replica_id), asked.replica_directory_id);
-        let wins = asked.pre_vote && self.wins_by_request_of(candidate.id, last, now, out)?;
+        let candidate = ReplicaKey::new(BrokerId(requested.replica_id), requested.replica_directory_id);
+        let wins = requested.pre_vote && self.wins_by_request_of(candidate.id, last, now, out)?;
         let up_to_date = last >= self.end() && !spans_recovery(last.epoch, epoch);
-        let granted = !wins && self.would_vote(candidate, up_to_date, asked.pre_vote);
-        if granted && !asked.pre_vote {
+        let granted = !wins && self.would_vote(candidate, up_to_date, requested.pre_vote);
+        if granted && !requested.pre_vote {
             self.vote_for(candidate, now, out)?;
         }
         Ok(self.vote_response(ErrorCode::None, granted))
@@ -334,13 +334,13 @@ impl Raft {
     /// shows that it would now vote for node 1. Returns whether this replica now has a majority.
     fn wins_by_request_of(
         &mut self,
-        asker: BrokerId,
+        requester: BrokerId,
         last: OffsetAndEpoch,
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<bool, Fault> {
         let end = self.end();
-        let is_first = last < end || (last == end && self.has_precedence_over(asker));
+        let is_first = last < end || (last == end && self.has_precedence_over(requester));
         if !is_first || self.stopping || !self.may_become_candidate() {
             return Ok(false);
         }
@@ -352,7 +352,7 @@ impl Raft {
         let Role::Prospective(role) = &mut self.role else {
             return Ok(false);
         };
-        role.granted.insert(asker);
+        role.granted.insert(requester);
         let wins = role.is_won(self.control.voters());
         if wins {
             reached("another replica's pre-vote request completes a majority for a pre-vote");

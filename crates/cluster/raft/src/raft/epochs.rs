@@ -59,10 +59,10 @@ impl Raft {
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
             return Ok(begin_refused(error));
         }
-        let Some(asked) = begin_partition(&request) else {
+        let Some(requested) = begin_partition(&request) else {
             return Ok(begin_refused(ErrorCode::InvalidRequest));
         };
-        let (epoch, leader) = (Epoch(asked.leader_epoch), BrokerId(asked.leader_id));
+        let (epoch, leader) = (Epoch(requested.leader_epoch), BrokerId(requested.leader_id));
         if let Some(error) = self.refuse_from_voter(leader, epoch) {
             return Ok(self.begin_response(error));
         }
@@ -78,7 +78,7 @@ impl Raft {
         if !self.learn(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.begin_response(ErrorCode::InvalidRequest));
         }
-        let meant = self.is_meant(request.voter_id, asked.voter_directory_id);
+        let meant = self.is_meant(request.voter_id, requested.voter_directory_id);
         let error = if meant {
             ErrorCode::None
         } else {
@@ -163,10 +163,10 @@ impl Raft {
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
             return Ok(end_refused(error));
         }
-        let Some(asked) = end_partition(&request) else {
+        let Some(requested) = end_partition(&request) else {
             return Ok(end_refused(ErrorCode::InvalidRequest));
         };
-        let (epoch, leader) = (Epoch(asked.leader_epoch), BrokerId(asked.leader_id));
+        let (epoch, leader) = (Epoch(requested.leader_epoch), BrokerId(requested.leader_id));
         if let Some(error) = self.refuse_from_voter(leader, epoch) {
             return Ok(self.end_response(error));
         }
@@ -182,7 +182,7 @@ impl Raft {
         if !self.learn(epoch, Some(leader), endpoint, now, out)? {
             return Ok(self.end_response(ErrorCode::InvalidRequest));
         }
-        let pause = self.succession_pause(asked);
+        let pause = self.succession_pause(requested);
         if let Role::Follower(role) = &mut self.role
             && role.leader.id == leader
         {
@@ -196,14 +196,14 @@ impl Raft {
 
     /// How long this replica waits before it becomes candidate. The first successor in the list waits the shortest
     /// time.
-    fn succession_pause(&self, asked: &end_quorum_epoch_request::PartitionData) -> Duration {
+    fn succession_pause(&self, requested: &end_quorum_epoch_request::PartitionData) -> Duration {
         let max = self.config.election_backoff_max;
-        let (place, count) = if asked.preferred_candidates.is_empty() {
+        let (place, count) = if requested.preferred_candidates.is_empty() {
             let own = self.config.node.0;
-            let list = &asked.preferred_successors;
+            let list = &requested.preferred_successors;
             (list.iter().position(|&id| id == own), list.len())
         } else {
-            let list = &asked.preferred_candidates;
+            let list = &requested.preferred_candidates;
             let own = self.config.key();
             let place = list.iter().position(|candidate| {
                 let key = ReplicaKey::new(

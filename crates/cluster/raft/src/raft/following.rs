@@ -31,7 +31,7 @@ impl Raft {
             has_leader_resigned: false,
             update_at: now + self.config.fetch_timeout,
             has_updated: false,
-            unflushed: self.flush_asked,
+            unflushed: self.flush_requested,
             last_batch_matches: false,
             download: None,
         })

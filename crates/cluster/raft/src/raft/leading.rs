@@ -116,11 +116,11 @@ impl Raft {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<(FetchResponse, bool), Fault> {
-        let asked = &fetch.partition;
-        if let Some(error) = self.refuse_to_follower(Epoch(asked.current_leader_epoch)) {
+        let requested = &fetch.partition;
+        if let Some(error) = self.refuse_to_follower(Epoch(requested.current_leader_epoch)) {
             return Ok((self.fetch_error(fetch.version, error), true));
         }
-        let (offset, epoch) = (Offset(asked.fetch_offset), Epoch(asked.last_fetched_epoch));
+        let (offset, epoch) = (Offset(requested.fetch_offset), Epoch(requested.last_fetched_epoch));
         let latest = self
             .log
             .latest_snapshot()
@@ -139,7 +139,7 @@ impl Raft {
         let high_watermark = self.high_watermark;
         let complete = !records.is_empty()
             || position != Position::Valid
-            || high_watermark.is_some_and(|hw| asked.high_watermark < hw.0);
+            || high_watermark.is_some_and(|hw| requested.high_watermark < hw.0);
         let response = self.fetch_response(fetch.version, ErrorCode::None, records, position);
         Ok((response, complete))
     }
@@ -332,19 +332,19 @@ impl Raft {
         if let Err(error) = self.check_cluster(request.cluster_id.as_deref()) {
             return Ok(refuse(error));
         }
-        let asked = match request.topics.as_slice() {
+        let requested = match request.topics.as_slice() {
             [topic] if topic.partitions.len() == 1 => (&topic.name, &topic.partitions[0]),
             _ => return Ok(refuse(ErrorCode::InvalidRequest)),
         };
-        let (name, asked) = asked;
+        let (name, requested) = requested;
         let mut partition = fetch_snapshot_response::PartitionSnapshot {
-            index: asked.partition,
+            index: requested.partition,
             ..Default::default()
         };
-        let error = if &**name != METADATA_TOPIC || asked.partition != 0 {
+        let error = if &**name != METADATA_TOPIC || requested.partition != 0 {
             ErrorCode::UnknownTopicOrPartition
         } else {
-            self.serve_snapshot(&request, asked, &mut partition, now)?
+            self.serve_snapshot(&request, requested, &mut partition, now)?
         };
         partition.error_code = error.code();
         Ok(FetchSnapshotResponse {
@@ -368,7 +368,7 @@ impl Raft {
     fn serve_snapshot(
         &mut self,
         request: &FetchSnapshotRequest,
-        asked: &fetch_snapshot_request::PartitionSnapshot,
+        requested: &fetch_snapshot_request::PartitionSnapshot,
         partition: &mut fetch_snapshot_response::PartitionSnapshot,
         now: Now,
     ) -> Result<ErrorCode, Fault> {
@@ -377,10 +377,10 @@ impl Raft {
             leader_id,
             leader_epoch,
         };
-        if let Some(error) = self.refuse_to_follower(Epoch(asked.current_leader_epoch)) {
+        if let Some(error) = self.refuse_to_follower(Epoch(requested.current_leader_epoch)) {
             return Ok(error);
         }
-        let id = OffsetAndEpoch::new(asked.snapshot_id.end_offset, asked.snapshot_id.epoch);
+        let id = OffsetAndEpoch::new(requested.snapshot_id.end_offset, requested.snapshot_id.epoch);
         let Some(size) = self
             .log
             .snapshot_size(id)?
@@ -388,13 +388,13 @@ impl Raft {
         else {
             return Ok(ErrorCode::SnapshotNotFound);
         };
-        let position = match u64::try_from(asked.position) {
+        let position = match u64::try_from(requested.position) {
             Ok(position) if position < size => position,
             _ => return Ok(ErrorCode::PositionOutOfRange),
         };
         let max_bytes = (request.max_bytes.max(0) as usize).min(BATCH_BYTES_MAX);
         let bytes = self.log.read_snapshot(id, position, max_bytes)?;
-        let replica = ReplicaKey::new(BrokerId(request.replica_id), asked.replica_directory_id);
+        let replica = ReplicaKey::new(BrokerId(request.replica_id), requested.replica_directory_id);
         if let Role::Leader(leader) = &mut self.role {
             leader.on_contact(replica, now.mono);
         }
@@ -403,7 +403,7 @@ impl Raft {
             epoch: id.epoch.0,
         };
         partition.size = size as i64;
-        partition.position = asked.position;
+        partition.position = requested.position;
         partition.unaligned_records = Records::Bytes(bytes);
         Ok(ErrorCode::None)
     }

@@ -93,7 +93,7 @@ pub struct Raft {
     backoff: TimeoutBackoff,
     parked: Vec<ParkedFetch>,
     prng: Prng,
-    flush_asked: bool,
+    flush_requested: bool,
     /// The log end offset at the last flush.
     flushed: Offset,
     /// The end of the leader's append linger, or `None` if it is not lingering.
@@ -143,7 +143,7 @@ impl Raft {
             parked: Vec::new(),
             prng: seed,
             // After a process crash, the log may be only in the page cache, so it must be flushed first.
-            flush_asked: log.end_offset() > log.start_offset(),
+            flush_requested: log.end_offset() > log.start_offset(),
             flushed: Offset::NONE,
             collects_until: None,
             stopping: false,
@@ -153,7 +153,7 @@ impl Raft {
             log,
             config,
         };
-        if raft.flush_asked {
+        if raft.flush_requested {
             out.push(Effect::Flush);
         }
         raft.start(stored, now, out)?;
@@ -256,7 +256,7 @@ impl Raft {
     /// Makes the log durable, so that its records can be committed. Call this after [`Effect::Flush`]. It blocks on the
     /// disk.
     pub fn flush(&mut self, now: Now, out: &mut Vec<Effect>) -> Result<(), Fault> {
-        self.flush_asked = false;
+        self.flush_requested = false;
         let withheld = self.is_withheld(self.flushed);
         self.collects_until = None;
         let end = self.log.end_offset();
@@ -480,13 +480,13 @@ impl Raft {
         {
             leader.take_voters(self.control.voters());
         }
-        self.ask_for_flush(out);
+        self.request_flush(out);
         self.complete_parked(now, out)
     }
 
-    fn ask_for_flush(&mut self, out: &mut Vec<Effect>) {
-        if !self.flush_asked {
-            self.flush_asked = true;
+    fn request_flush(&mut self, out: &mut Vec<Effect>) {
+        if !self.flush_requested {
+            self.flush_requested = true;
             out.push(Effect::Flush);
         }
     }

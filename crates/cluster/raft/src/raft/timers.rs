@@ -69,7 +69,7 @@ impl Raft {
             }
         };
         let parked = self.parked.iter().map(|fetch| fetch.until).min();
-        let gathered = self.collects_until.filter(|_| !self.flush_asked);
+        let gathered = self.collects_until.filter(|_| !self.flush_requested);
         let never = Instant::NEVER;
         role.min(parked.unwrap_or(never))
             .min(gathered.unwrap_or(never))
@@ -93,7 +93,7 @@ impl Raft {
             }
         }
         if self.collects_until.is_some_and(|until| until <= now.mono) {
-            self.ask_for_flush(out);
+            self.request_flush(out);
         }
         self.expire_parked(now, out)?;
         self.peers.end_pauses(now.mono);

@@ -49,16 +49,16 @@ impl Kafka {
     }
 
     fn on_vote(&mut self, request: &VoteRequest, now: u64) -> bool {
-        let asked = &request.topics[0].partitions[0];
+        let requested = &request.topics[0].partitions[0];
         let up_to_date =
-            OffsetAndEpoch::new(asked.last_offset, asked.last_offset_epoch) >= self.end;
-        if asked.replica_epoch > self.epoch {
-            self.epoch = asked.replica_epoch;
+            OffsetAndEpoch::new(requested.last_offset, requested.last_offset_epoch) >= self.end;
+        if requested.replica_epoch > self.epoch {
+            self.epoch = requested.replica_epoch;
             self.take_role(Role::Unattached, now);
             return up_to_date;
         }
         let follows = matches!(self.role, Role::Follower { has_fetched: true });
-        asked.replica_epoch == self.epoch && asked.pre_vote && up_to_date && !follows
+        requested.replica_epoch == self.epoch && requested.pre_vote && up_to_date && !follows
     }
 
     /// Handles the timeout. Returns whether the voter now requests pre-votes.
@@ -184,7 +184,7 @@ impl Quorum {
         }
         self.happens(Event::Tick);
         if self.kafka.until <= self.now && self.kafka.on_time(self.now) {
-            self.kafka_asks();
+            self.kafka_requests_vote();
         }
     }
 
@@ -203,7 +203,7 @@ impl Quorum {
                     correlation,
                     request,
                 } => {
-                    let (at, result) = self.ask(to.id.0, request);
+                    let (at, result) = self.call(to.id.0, request);
                     let event = Event::Response {
                         correlation,
                         result,
@@ -217,7 +217,7 @@ impl Quorum {
                 } if response.topics[0].partitions[0].vote_granted
                     && self.kafka.on_granted(self.now) =>
                 {
-                    self.kafka_asks();
+                    self.kafka_requests_vote();
                 }
                 Effect::Leader(leader) => self.leads = leader.leader == Some(BrokerId(self.own)),
                 _ => {}
@@ -225,7 +225,7 @@ impl Quorum {
         }
     }
 
-    fn kafka_asks(&mut self) {
+    fn kafka_requests_vote(&mut self) {
         let event = Event::Request {
             token: self.now,
             version: 2,
@@ -235,7 +235,7 @@ impl Quorum {
     }
 
     /// A peer's response to this replica, and its arrival time.
-    fn ask(&mut self, to: i32, request: RaftRequest) -> (u64, Result<RaftResponse, CallError>) {
+    fn call(&mut self, to: i32, request: RaftRequest) -> (u64, Result<RaftResponse, CallError>) {
         let soon = self.now + 1;
         match request {
             // The leader responds to one fetch and crashes while the next one is parked.

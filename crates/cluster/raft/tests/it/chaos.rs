@@ -131,8 +131,8 @@ fn play(seed: u64) {
 
 #[test]
 fn the_quorum_recovers_from_random_faults() {
-    let asked = std::env::var("MILENA_SEEDS").ok();
-    let seeds = asked.and_then(|asked| asked.parse().ok()).unwrap_or(60);
+    let configured = std::env::var("MILENA_SEEDS").ok();
+    let seeds = configured.and_then(|configured| configured.parse().ok()).unwrap_or(60);
     for seed in 0..seeds {
         play(seed);
     }

@@ -49,7 +49,7 @@ pub struct World {
     mail: BTreeMap<(Instant, u64), (i32, Mail)>,
     next: u64,
     /// Pending requests by token: the sender, its correlation id, and the receiver.
-    asked: BTreeMap<u64, (i32, u64, i32)>,
+    pending: BTreeMap<u64, (i32, u64, i32)>,
     cut: BTreeSet<(i32, i32)>,
     trace: bool,
     /// Nodes whose flushes are delayed.
@@ -90,7 +90,7 @@ impl World {
             dynamic: false,
             mail: BTreeMap::new(),
             next: 0,
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             cut: BTreeSet::new(),
             trace: false,
             held: BTreeSet::new(),
@@ -286,17 +286,17 @@ impl World {
     /// Closes the connections of a dead process and fails the requests that wait for it.
     fn hang_up(&mut self, id: i32) {
         let lost: Vec<u64> = self
-            .asked
+            .pending
             .iter()
             .filter(|(_, a)| a.2 == id)
             .map(|a| *a.0)
             .collect();
         for token in lost {
-            let (asker, correlation, _) = self.asked.remove(&token).expect("it is there");
+            let (requester, correlation, _) = self.pending.remove(&token).expect("it is there");
             let result = Err(CallError::Unreachable);
             self.post(
                 id,
-                asker,
+                requester,
                 Mail::Response {
                     correlation,
                     result,
@@ -464,13 +464,13 @@ impl World {
             self.note(id, &text);
             return;
         }
-        let Some((asker, correlation, _)) = self.asked.remove(&token) else {
+        let Some((requester, correlation, _)) = self.pending.remove(&token) else {
             return self.respond_to_client(id, response);
         };
         let result = Ok(response);
         self.post(
             id,
-            asker,
+            requester,
             Mail::Response {
                 correlation,
                 result,
@@ -502,7 +502,7 @@ impl World {
             }],
             ..AddRaftVoterRequest::default()
         });
-        self.ask(leader, request);
+        self.request(leader, request);
     }
 
     fn remove_voter(&mut self, leader: i32, id: i32) {
@@ -511,10 +511,10 @@ impl World {
             voter_id: id,
             voter_directory_id: self.directory(id),
         });
-        self.ask(leader, request);
+        self.request(leader, request);
     }
 
-    fn ask(&mut self, id: i32, request: RaftRequest) {
+    fn request(&mut self, id: i32, request: RaftRequest) {
         self.next += 1;
         let token = self.next;
         let version = 1;
@@ -640,7 +640,7 @@ impl World {
                 }
                 self.next += 1;
                 let token = self.next;
-                self.asked.insert(token, (from, correlation, to));
+                self.pending.insert(token, (from, correlation, to));
                 let version = match request {
                     RaftRequest::Fetch(_) => 18,
                     _ => 1,

@@ -190,8 +190,8 @@ fn data_that_must_not_be_lost_aborts_the_migration() {
 /// Tools before Kafka 2.4 requested reassignments through a znode.
 #[test]
 fn ongoing_reassignments_continue() {
-    let wish = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;
-    let taken = metadata(&tree(&format!("{TREE}\n{wish}")), &options("sesame"));
+    let reassignment = r#"/admin/reassign_partitions {"version":1,"partitions":[{"topic":"named","partition":0,"replicas":[2,3]}]}"#;
+    let taken = metadata(&tree(&format!("{TREE}\n{reassignment}")), &options("sesame"));
     let moving = partition(&image(&taken.expect("nothing is in its way")), "named", 0);
     assert_eq!(moving.replicas, [2, 3, 1]);
     assert_eq!(

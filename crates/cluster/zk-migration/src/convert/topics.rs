@@ -16,7 +16,7 @@ use super::{Findings, Options};
 type Replicas = BTreeMap<i32, Vec<i32>>;
 
 /// Reassignments that were requested through a znode.
-type Wishes = BTreeMap<(String, i32), Vec<i32>>;
+type Reassignments = BTreeMap<(String, i32), Vec<i32>>;
 
 /// Converts all topics and returns the names of those that are migrated.
 pub(super) fn take(
@@ -25,7 +25,7 @@ pub(super) fn take(
     options: &Options,
     found: &mut Findings,
 ) -> BTreeSet<String> {
-    let wishes = found.or_stop(wishes(tree)).unwrap_or_default();
+    let reassignments = found.or_stop(read_reassignments(tree)).unwrap_or_default();
     let mut taken = BTreeSet::new();
     for (name, node) in tree.below(BROKER_TOPICS) {
         let is_doomed = tree.0.contains_key(&format!("{DELETIONS}/{name}"));
@@ -33,7 +33,7 @@ pub(super) fn take(
             found.leave_out("the remains of an unfinished deletion", "topic", name);
             continue;
         }
-        let read = topic(tree, cluster_id, name, node, &wishes);
+        let read = topic(tree, cluster_id, name, node, &reassignments);
         if let Some((topic, partitions)) = found.or_stop(read) {
             found.records.push(topic.into());
             let partitions = partitions.into_iter().map(Into::into);
@@ -49,7 +49,7 @@ fn topic(
     cluster_id: &str,
     name: &str,
     node: &OldNode,
-    wishes: &Wishes,
+    reassignments: &Reassignments,
 ) -> Result<(TopicRecord, Vec<PartitionRecord>), String> {
     let path = format!("{BROKER_TOPICS}/{name}");
     let value = parse(&path, node)?;
@@ -73,8 +73,8 @@ fn topic(
         };
         read_state(tree, name, &replicas, &mut record)?;
         record.replicas = replicas;
-        if let Some(wish) = wishes.get(&(name.to_owned(), index)) {
-            begin_reassignment(&mut record, wish);
+        if let Some(target) = reassignments.get(&(name.to_owned(), index)) {
+            begin_reassignment(&mut record, target);
         }
         partitions.push(record);
     }
@@ -129,7 +129,7 @@ fn read_state(
 
 /// Starts a reassignment requested by a tool older than Kafka 2.4. Whether the old controller had started it is
 /// unknown: until 2.3, it only extended the replica list.
-fn begin_reassignment(record: &mut PartitionRecord, wish: &[i32]) {
+fn begin_reassignment(record: &mut PartitionRecord, target: &[i32]) {
     if !record.adding_replicas.is_empty() || !record.removing_replicas.is_empty() {
         return;
     }
@@ -137,29 +137,29 @@ fn begin_reassignment(record: &mut PartitionRecord, wish: &[i32]) {
         let left = all.iter().filter(|id| !others.contains(id));
         left.copied().collect()
     };
-    let removing = without(&record.replicas, wish);
-    let new = without(wish, &record.replicas);
+    let removing = without(&record.replicas, target);
+    let new = without(target, &record.replicas);
     record.adding_replicas = if new.is_empty() && !removing.is_empty() {
-        without(wish, &record.isr)
+        without(target, &record.isr)
     } else {
         new
     };
-    record.replicas = [wish, &removing].concat();
+    record.replicas = [target, &removing].concat();
     record.removing_replicas = removing;
 }
 
-fn wishes(tree: &OldTree) -> Result<Wishes, String> {
+fn read_reassignments(tree: &OldTree) -> Result<Reassignments, String> {
     let value = tree.json(REASSIGNMENTS)?;
-    let mut wishes = Wishes::new();
-    for wish in value["partitions"].as_array().into_iter().flatten() {
-        let topic = wish["topic"].as_str();
-        let partition = wish["partition"].as_i64();
+    let mut reassignments = Reassignments::new();
+    for entry in value["partitions"].as_array().into_iter().flatten() {
+        let topic = entry["topic"].as_str();
+        let partition = entry["partition"].as_i64();
         let partition = partition.and_then(|partition| i32::try_from(partition).ok());
-        let wish = topic.zip(partition).zip(ids(&wish["replicas"]));
-        let ((topic, partition), replicas) = wish.ok_or_else(|| not_understood(REASSIGNMENTS))?;
-        wishes.insert((topic.to_owned(), partition), replicas);
+        let entry = topic.zip(partition).zip(ids(&entry["replicas"]));
+        let ((topic, partition), replicas) = entry.ok_or_else(|| not_understood(REASSIGNMENTS))?;
+        reassignments.insert((topic.to_owned(), partition), replicas);
     }
-    Ok(wishes)
+    Ok(reassignments)
 }
 
 fn replicas_or_none(value: &Value) -> Option<Replicas> {

@@ -140,11 +140,11 @@ struct Reading<'a> {
 impl Reading<'_> {
     /// Reads these znodes, skipping those that do not exist.
     fn get(&mut self, paths: Vec<String>) -> Result<(), TreeReadError> {
-        let ask = |path: &String| Request::Get {
+        let request = |path: &String| Request::Get {
             path: path.clone(),
             watch: false,
         };
-        let responses = self.tree.ask_all(paths.iter().map(ask).collect());
+        let responses = self.tree.call_all(paths.iter().map(request).collect());
         for (path, response) in paths.into_iter().zip(responses) {
             match response {
                 Ok(Response::Data(data, stat)) => {
@@ -164,11 +164,11 @@ impl Reading<'_> {
 
     /// The paths of the direct children of these znodes.
     fn children(&mut self, folders: &[String]) -> Result<Vec<String>, TreeReadError> {
-        let ask = |path: &String| Request::Children {
+        let request = |path: &String| Request::Children {
             path: path.clone(),
             watch: false,
         };
-        let responses = self.tree.ask_all(folders.iter().map(ask).collect());
+        let responses = self.tree.call_all(folders.iter().map(request).collect());
         let mut below = Vec::new();
         for (folder, response) in folders.iter().zip(responses) {
             match response {

@@ -69,17 +69,17 @@ pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &ShownConfigs)]) -> Resul
         path: path(topic),
         watch: false,
     });
-    let known = tree.ask_all(look.collect());
-    let mut wanted = Vec::new();
+    let known = tree.call_all(look.collect());
+    let mut desired = Vec::new();
     for ((topic, told), known) in told.iter().zip(known) {
         let known = match known {
             Ok(Response::Data(data, _)) => data.unwrap_or_default(),
             Ok(_) | Err(Code::NoNode) => Vec::new(),
             Err(code) => return Err(code),
         };
-        wanted.push((path(topic), Some(text_of(&told.beside(&known)))));
+        desired.push((path(topic), Some(text_of(&told.beside(&known)))));
     }
-    put_all(tree, &wanted.iter().collect::<Vec<_>>())
+    put_all(tree, &desired.iter().collect::<Vec<_>>())
 }
 
 pub fn of_topic(image: &Image, topic: &str) -> ShownConfigs {

@@ -262,7 +262,7 @@ fn generate_id(
             data: None,
             version: ANY_VERSION,
         };
-        let Response::Stat(stat) = tree.ask(next)? else {
+        let Response::Stat(stat) = tree.call(next)? else {
             return Err(MembershipError::Unheard(Code::NoNode));
         };
         let node = newcomer.reserved_id_max.saturating_add(stat.version);
@@ -310,8 +310,8 @@ pub(super) fn set(path: &str, data: Vec<u8>, version: i32) -> Request {
 }
 
 /// Whether a conditional write succeeded. Returns `false` if another client changed the znodes first.
-pub(super) fn decided(asked: Result<Response, Code>) -> Result<bool, MembershipError> {
-    match asked {
+pub(super) fn decided(result: Result<Response, Code>) -> Result<bool, MembershipError> {
+    match result {
         Ok(_) => Ok(true),
         Err(Code::NodeExists | Code::BadVersion | Code::NoNode) => Ok(false),
         Err(code) => Err(code.into()),
@@ -426,7 +426,7 @@ impl Member {
             requests.push(create(nodes::USED_IDS, None, Mode::Persistent));
         }
         requests.extend(self.claims(tree)?);
-        decided(tree.ask(Request::Multi(requests)))
+        decided(tree.call(Request::Multi(requests)))
     }
 
     /// The requests that register this node as running, replacing any znode left by its previous session.
@@ -454,7 +454,7 @@ impl Member {
     fn claim(&self, tree: &mut dyn Tree) -> Result<(), MembershipError> {
         for _ in 0..TRIES_MAX {
             let claims = self.claims(tree)?;
-            if claims.is_empty() || decided(tree.ask(Request::Multi(claims)))? {
+            if claims.is_empty() || decided(tree.call(Request::Multi(claims)))? {
                 return Ok(());
             }
         }
@@ -479,5 +479,5 @@ fn mark(
     state: State,
 ) -> Result<bool, MembershipError> {
     let cluster = Cluster { state, ..cluster };
-    decided(tree.ask(set(nodes::CLUSTER, cluster.write(), version)))
+    decided(tree.call(set(nodes::CLUSTER, cluster.write(), version)))
 }

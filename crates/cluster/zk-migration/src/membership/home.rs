@@ -139,9 +139,9 @@ impl NodeStorage {
     }
 
     pub(super) fn check_id(&self, node: i32) -> Result<(), String> {
-        match self.start.node.filter(|wanted| *wanted != node) {
-            Some(wanted) => Err(format!(
-                "broker.id={wanted}, but the data belongs to broker {node}: remove broker.id, or configure the \
+        match self.start.node.filter(|configured| *configured != node) {
+            Some(configured) => Err(format!(
+                "broker.id={configured}, but the data belongs to broker {node}: remove broker.id, or configure the \
                  correct directories"
             )),
             None => Ok(()),

@@ -56,7 +56,7 @@ impl Mirror {
             self.topics.remove(&name);
         }
         if has_changed || !self.is_compared {
-            forget_wishes(tree)?;
+            remove_admin_requests(tree)?;
             let removed = remove_strangers(tree, image)?;
             if self.is_compared && !removed.is_empty() {
                 tracing::warn!(
@@ -178,7 +178,7 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
         path: path.clone(),
         watch: false,
     };
-    let known = tree.ask_all(nodes.iter().map(|(path, _)| look(path)).collect());
+    let known = tree.call_all(nodes.iter().map(|(path, _)| look(path)).collect());
     let mut requests = Vec::new();
     for ((path, data), known) in nodes.iter().zip(known) {
         let (path, data) = (path.clone(), data.clone());
@@ -201,7 +201,7 @@ fn put_piece(tree: &mut dyn Tree, nodes: &[&(String, Option<Vec<u8>>)]) -> Resul
     if requests.is_empty() {
         Ok(())
     } else {
-        tree.ask(Request::Multi(requests)).map(drop)
+        tree.call(Request::Multi(requests)).map(drop)
     }
 }
 
@@ -218,7 +218,7 @@ pub(super) fn put(tree: &mut dyn Tree, path: &str, data: &Option<Vec<u8>>) -> Re
         data: data.clone(),
         version: ANY_VERSION,
     };
-    tree.ask(set).map(drop)
+    tree.call(set).map(drop)
 }
 
 /// Removes topics that the cluster does not have, which are stale or were created by an old tool. Sets a watch on
@@ -236,7 +236,7 @@ fn remove_strangers(tree: &mut dyn Tree, image: &Image) -> Result<Vec<String>, C
 }
 
 /// Deletes pending admin requests, so that an old controller does not apply them to current topics after a rollback.
-fn forget_wishes(tree: &mut dyn Tree) -> Result<(), Code> {
+fn remove_admin_requests(tree: &mut dyn Tree) -> Result<(), Code> {
     for name in tree.children(nodes::DELETIONS, false)? {
         remove(tree, &format!("{}/{name}", nodes::DELETIONS))?;
     }
@@ -260,7 +260,7 @@ pub(super) fn remove(tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
         path: path.to_owned(),
         version: ANY_VERSION,
     };
-    match tree.ask(delete) {
+    match tree.call(delete) {
         Err(code) if code != Code::NoNode => Err(code),
         _ => Ok(()),
     }

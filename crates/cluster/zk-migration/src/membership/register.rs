@@ -159,7 +159,7 @@ impl Register {
             data: Some(data(now.wall.0)),
             mode: Mode::Ephemeral,
         });
-        tree.ask(Request::Multi(requests))?;
+        tree.call(Request::Multi(requests))?;
         self.told = Some(timeless);
         Ok(())
     }

@@ -180,5 +180,5 @@ pub fn give_back(tree: &mut dyn Tree) -> Result<(), Code> {
         path,
         version: milena_zookeeper::ANY_VERSION,
     });
-    tree.ask(Request::Multi(delete.collect())).map(drop)
+    tree.call(Request::Multi(delete.collect())).map(drop)
 }

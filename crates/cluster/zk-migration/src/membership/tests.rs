@@ -94,12 +94,12 @@ struct Dying {
 }
 
 impl Tree for Dying {
-    fn ask(&mut self, request: Request) -> Result<Response, Code> {
-        if self.visitor.asked() < self.nth {
-            return self.visitor.ask(request);
+    fn call(&mut self, request: Request) -> Result<Response, Code> {
+        if self.visitor.request_count() < self.nth {
+            return self.visitor.call(request);
         }
-        if self.visitor.asked() == self.nth && self.is_carried_out {
-            let _ = self.visitor.ask(request);
+        if self.visitor.request_count() == self.nth && self.is_carried_out {
+            let _ = self.visitor.call(request);
         }
         Err(Code::ConnectionLoss)
     }
@@ -140,7 +140,7 @@ fn effort() -> (u32, u64) {
     let (zookeeper, machine) = (zookeeper(), Machine::new(1));
     let mut visitor = Visitor::new(&zookeeper);
     machine.boot(&mut visitor).expect("nothing is in its way");
-    (visitor.asked(), machine.disk.mutations())
+    (visitor.request_count(), machine.disk.mutations())
 }
 
 /// Checks that one cluster results if a crashed founder restarts before or after another node.
@@ -221,8 +221,8 @@ fn another_node_may_start_between_any_two_requests() {
         let (zookeeper, second) = (zookeeper(), Rc::new(Machine::new(2)));
         let (other, visits) = (second.clone(), Rc::new(RefCell::new(None)));
         let kept = visits.clone();
-        let before = move |asked: u32, zookeeper: &Shared| {
-            if asked == nth && kept.borrow().is_none() {
+        let before = move |sent: u32, zookeeper: &Shared| {
+            if sent == nth && kept.borrow().is_none() {
                 // The other node's session stays open.
                 let mut visitor = Visitor::new(zookeeper);
                 let _ = other.boot(&mut visitor);

@@ -49,7 +49,7 @@ pub(super) fn add(tree: &mut dyn Tree, ids: &BTreeSet<i32>) -> Result<(), Member
                 Mode::Persistent,
             ),
         };
-        if decided(tree.ask(request))? {
+        if decided(tree.call(request))? {
             return Ok(());
         }
     }

@@ -106,7 +106,7 @@ impl ZooKeeper {
             .unwrap_or_default()
     }
 
-    pub fn ask(&mut self, session: i64, request: &Request) -> Result<Response, Code> {
+    pub fn call(&mut self, session: i64, request: &Request) -> Result<Response, Code> {
         if !self.is_alive(session) {
             return Err(Code::SessionExpired);
         }
@@ -240,8 +240,8 @@ impl ZooKeeper {
         Ok(())
     }
 
-    fn watch(&mut self, session: i64, path: &str, is_wanted: bool) {
-        if is_wanted {
+    fn watch(&mut self, session: i64, path: &str, is_requested: bool) {
+        if is_requested {
             self.watches.insert((key(path).to_owned(), session));
         }
     }
@@ -266,7 +266,7 @@ pub type Before = Box<dyn FnMut(u32, &Shared) -> Result<(), Code>>;
 pub struct Visitor {
     zookeeper: Shared,
     session: i64,
-    asked: u32,
+    request_count: u32,
     before: Before,
 }
 
@@ -280,21 +280,21 @@ impl Visitor {
         Visitor {
             session: zookeeper.borrow_mut().begin_session(),
             zookeeper: zookeeper.clone(),
-            asked: 0,
+            request_count: 0,
             before,
         }
     }
 
-    pub fn asked(&self) -> u32 {
-        self.asked
+    pub fn request_count(&self) -> u32 {
+        self.request_count
     }
 }
 
 impl Tree for Visitor {
-    fn ask(&mut self, request: Request) -> Result<Response, Code> {
-        (self.before)(self.asked, &self.zookeeper)?;
-        self.asked += 1;
-        self.zookeeper.borrow_mut().ask(self.session, &request)
+    fn call(&mut self, request: Request) -> Result<Response, Code> {
+        (self.before)(self.request_count, &self.zookeeper)?;
+        self.request_count += 1;
+        self.zookeeper.borrow_mut().call(self.session, &request)
     }
 
     fn session(&self) -> i64 {

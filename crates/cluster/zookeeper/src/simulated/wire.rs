@@ -64,9 +64,9 @@ impl Connection {
                 "the client has seen a later zxid than this server",
             ));
         }
-        let (timeout, wanted) = (from.int()?, from.long()?);
+        let (timeout, requested_session) = (from.int()?, from.long()?);
         let mut greeting = Writer::new();
-        let session = match wanted {
+        let session = match requested_session {
             0 => zookeeper.begin_session(),
             id if zookeeper.is_alive(id) => id,
             _ => {

@@ -59,7 +59,7 @@ impl Pair {
         }
     }
 
-    fn ask(&mut self, zookeeper: &mut ZooKeeper, request: Request) -> Result<Response, Code> {
+    fn call(&mut self, zookeeper: &mut ZooKeeper, request: Request) -> Result<Response, Code> {
         self.session.call(1, request, self.now);
         self.settle(zookeeper);
         let response = self
@@ -86,22 +86,22 @@ fn a_session_is_confined_to_its_chroot() {
     let mut zookeeper = ZooKeeper::default();
     let mut whole = Pair::new("a:1");
     for path in ["/k", "/k/one"] {
-        let made = whole.ask(&mut zookeeper, create(path, Mode::Persistent));
+        let made = whole.call(&mut zookeeper, create(path, Mode::Persistent));
         assert_eq!(made, Ok(Response::Created(path.into())));
     }
     let mut within = Pair::new("a:1/k/one");
-    let made = within.ask(&mut zookeeper, create("/n", Mode::Ephemeral));
+    let made = within.call(&mut zookeeper, create("/n", Mode::Ephemeral));
     assert_eq!(made, Ok(Response::Created("/n".into())));
     assert!(zookeeper.listed().contains_key("/k/one/n"));
     let children = Request::Children {
         path: "/".into(),
         watch: true,
     };
-    match within.ask(&mut zookeeper, children) {
+    match within.call(&mut zookeeper, children) {
         Ok(Response::Children(names, _)) => assert_eq!(names, ["n"]),
         other => panic!("{other:?}"),
     }
-    let deleted = within.ask(
+    let deleted = within.call(
         &mut zookeeper,
         Request::Delete {
             path: "/n".into(),
@@ -153,10 +153,10 @@ fn a_multi_is_atomic() {
             create(second, Mode::Persistent),
         ])
     };
-    let refused = pair.ask(&mut zookeeper, both("/missing/b"));
+    let refused = pair.call(&mut zookeeper, both("/missing/b"));
     assert_eq!(refused, Err(Code::NoNode));
     assert!(zookeeper.listed().is_empty());
-    let made = pair.ask(&mut zookeeper, both("/a/b"));
+    let made = pair.call(&mut zookeeper, both("/a/b"));
     assert!(matches!(made, Ok(Response::Multi(responses)) if responses.len() == 2));
 }
 
@@ -164,7 +164,7 @@ fn a_multi_is_atomic() {
 fn a_session_survives_a_disconnect_but_not_its_timeout() {
     let mut zookeeper = ZooKeeper::default();
     let mut pair = Pair::new("a:1");
-    let made = pair.ask(&mut zookeeper, create("/mine", Mode::Ephemeral));
+    let made = pair.call(&mut zookeeper, create("/mine", Mode::Ephemeral));
     assert!(made.is_ok());
     let (first, began) = (pair.session.id(), std::mem::take(&mut pair.seen));
     assert_eq!(began, [Action::Began]);
@@ -190,7 +190,7 @@ fn a_session_survives_a_disconnect_but_not_its_timeout() {
 #[test]
 fn a_server_that_has_lost_its_data_starts_a_new_session() {
     let mut pair = Pair::new("a:1");
-    let made = pair.ask(&mut ZooKeeper::default(), create("/a", Mode::Persistent));
+    let made = pair.call(&mut ZooKeeper::default(), create("/a", Mode::Persistent));
     assert!(made.is_ok());
     pair.seen.clear();
     pair.session.ended(pair.now);

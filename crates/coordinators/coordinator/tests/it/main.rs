@@ -12,7 +12,7 @@ use milena_coordinator::{
     Response, build_batch,
 };
 use milena_records::{Codec, Compression};
-use toy::{ToyResponse, Ask, Toy};
+use toy::{ToyResponse, ToyOperation, Toy};
 
 const SHARD: i32 = 3;
 
@@ -27,7 +27,7 @@ enum Seen {
 
 struct Bench {
     dispatcher: Dispatcher<Toy, u64>,
-    asked: u64,
+    last_request: u64,
     now_ms: u64,
 }
 
@@ -35,7 +35,7 @@ impl Bench {
     fn new() -> Bench {
         Bench {
             dispatcher: Dispatcher::new((), 50, Prng::new(1)),
-            asked: 0,
+            last_request: 0,
             now_ms: 0,
         }
     }
@@ -57,10 +57,10 @@ impl Bench {
         self.seen()
     }
 
-    fn ask(&mut self, ask: Ask) -> (u64, Vec<Seen>) {
-        self.asked += 1;
-        self.dispatcher.ask(self.asked, SHARD, ask, self.now());
-        (self.asked, self.seen())
+    fn dispatch(&mut self, operation: ToyOperation) -> (u64, Vec<Seen>) {
+        self.last_request += 1;
+        self.dispatcher.dispatch(self.last_request, SHARD, operation, self.now());
+        (self.last_request, self.seen())
     }
 
     fn seen(&mut self) -> Vec<Seen> {
@@ -136,33 +136,33 @@ fn at(offset: i64, key: &str, value: i64) -> LoadedRecord {
 fn an_append_that_commits_immediately_is_visible_immediately() {
     let mut bench = Bench::active();
     for value in 1..4 {
-        let (put, out) = bench.ask(Ask::Put("a", value));
+        let (put, out) = bench.dispatch(ToyOperation::Put("a", value));
         assert_eq!(out, [puts(1, &[("a", value)])]);
         assert_eq!(bench.committed(value), []);
         assert_eq!(bench.appended(value - 1), [reply(put, ToyResponse::Done)]);
-        let (get, out) = bench.ask(Ask::Get("a"));
+        let (get, out) = bench.dispatch(ToyOperation::Get("a"));
         assert_eq!(out, [reply(get, ToyResponse::Value(Some(value)))]);
     }
     // From now on replicas lag behind, and then they catch up.
-    let (put, _) = bench.ask(Ask::Put("a", 9));
+    let (put, _) = bench.dispatch(ToyOperation::Put("a", 9));
     bench.appended(3);
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(Some(3)))]);
     assert_eq!(bench.committed(4), [reply(put, ToyResponse::Done)]);
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(Some(9)))]);
 }
 
 #[test]
 fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
     let mut bench = Bench::active();
-    let (put, out) = bench.ask(Ask::Put("a", 1));
+    let (put, out) = bench.dispatch(ToyOperation::Put("a", 1));
     assert_eq!(out, [puts(1, &[("a", 1)])]);
     assert_eq!(bench.appended(0), []);
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(None))]);
     // A write without records waits for those before it.
-    let (newest, out) = bench.ask(Ask::Newest("a"));
+    let (newest, out) = bench.dispatch(ToyOperation::Newest("a"));
     assert_eq!(out, []);
     assert_eq!(bench.committed(0), []);
     let out = bench.committed(1);
@@ -173,17 +173,17 @@ fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
             reply(newest, ToyResponse::Value(Some(1)))
         ]
     );
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
 fn requests_are_queued_during_an_append() {
     let mut bench = Bench::active();
-    let (first, _) = bench.ask(Ask::Put("a", 1));
-    let (second, out) = bench.ask(Ask::Add("a", 5));
+    let (first, _) = bench.dispatch(ToyOperation::Put("a", 1));
+    let (second, out) = bench.dispatch(ToyOperation::Add("a", 5));
     assert_eq!(out, []);
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, []);
     // The second request sees the first one's write.
     assert_eq!(bench.appended(0), [puts(1, &[("a", 6)])]);
@@ -195,8 +195,8 @@ fn requests_are_queued_during_an_append() {
 #[test]
 fn a_refused_append_changes_nothing() {
     let mut bench = Bench::active();
-    let (put, _) = bench.ask(Ask::Put("a", 1));
-    let (get, _) = bench.ask(Ask::Newest("a"));
+    let (put, _) = bench.dispatch(ToyOperation::Put("a", 1));
+    let (get, _) = bench.dispatch(ToyOperation::Newest("a"));
     let result = Err(ErrorCode::NotLeaderOrFollower);
     let out = bench.step(Event::Appended {
         shard: SHARD,
@@ -207,7 +207,7 @@ fn a_refused_append_changes_nothing() {
     assert_eq!(out, [reply(put, failed), reply(get, ToyResponse::Value(None))]);
     // An unexpected append result is ignored.
     assert_eq!(bench.appended(7), []);
-    let (put, out) = bench.ask(Ask::Unwritable);
+    let (put, out) = bench.dispatch(ToyOperation::Unwritable);
     assert_eq!(
         out,
         [reply(put, ToyResponse::Failed(ErrorCode::UnknownServerError))]
@@ -222,11 +222,11 @@ fn non_atomic_records_are_split_into_batches() {
         ("bbbbbbbbbbbbbbbbbbbb", 2),
         ("c", 3),
     ];
-    let (together, out) = bench.ask(Ask::PutAll(pairs.to_vec(), false));
+    let (together, out) = bench.dispatch(ToyOperation::PutAll(pairs.to_vec(), false));
     assert_eq!(out, [puts(1, &pairs)]);
     bench.appended(0);
     assert_eq!(bench.committed(3), [reply(together, ToyResponse::Done)]);
-    let (apart, out) = bench.ask(Ask::PutAll(pairs.to_vec(), true));
+    let (apart, out) = bench.dispatch(ToyOperation::PutAll(pairs.to_vec(), true));
     assert_eq!(out, [puts(1, &pairs[..1])]);
     assert_eq!(bench.appended(3), [puts(1, &pairs[1..])]);
     assert_eq!(bench.committed(4), []);
@@ -237,9 +237,9 @@ fn non_atomic_records_are_split_into_batches() {
 #[test]
 fn the_follow_up_action_runs_before_the_next_request() {
     let mut bench = Bench::active();
-    let (put, _) = bench.ask(Ask::PutThenAdd("a", 1));
+    let (put, _) = bench.dispatch(ToyOperation::PutThenAdd("a", 1));
     bench.appended(0);
-    let (add, _) = bench.ask(Ask::Put("b", 1));
+    let (add, _) = bench.dispatch(ToyOperation::Put("b", 1));
     bench.appended(1);
     let out = bench.committed(2);
     assert_eq!(
@@ -252,7 +252,7 @@ fn the_follow_up_action_runs_before_the_next_request() {
     );
     assert_eq!(bench.appended(2), []);
     // The shard is also notified of failures, but only of those that it can act on.
-    bench.ask(Ask::PutThenAdd("a", 1));
+    bench.dispatch(ToyOperation::PutThenAdd("a", 1));
     let result = Err(ErrorCode::KafkaStorageError);
     let out = bench.step(Event::Appended {
         shard: SHARD,
@@ -269,11 +269,11 @@ fn the_follow_up_action_runs_before_the_next_request() {
 fn follow_up_actions_run_in_order_and_before_queued_requests() {
     let mut bench = Bench::active();
     for (offset, key) in [(0, "a"), (1, "b")] {
-        bench.ask(Ask::PutThenAdd(key, 1));
+        bench.dispatch(ToyOperation::PutThenAdd(key, 1));
         bench.appended(offset);
     }
-    bench.ask(Ask::Put("appending", 1));
-    bench.ask(Ask::Put("queued", 1));
+    bench.dispatch(ToyOperation::Put("appending", 1));
+    bench.dispatch(ToyOperation::Put("queued", 1));
     bench.committed(2);
     for (offset, next) in [(2, ("a", 2)), (3, ("b", 2)), (4, ("queued", 1))] {
         assert_eq!(bench.appended(offset), [puts(1, &[next])]);
@@ -283,9 +283,9 @@ fn follow_up_actions_run_in_order_and_before_queued_requests() {
 #[test]
 fn responses_time_out_and_timers_fire() {
     let mut bench = Bench::active();
-    let (put, _) = bench.ask(Ask::Put("a", 1));
+    let (put, _) = bench.dispatch(ToyOperation::Put("a", 1));
     bench.appended(0);
-    let (_, out) = bench.ask(Ask::Alarm(7000));
+    let (_, out) = bench.dispatch(ToyOperation::Alarm(7000));
     assert_eq!(out, []);
     assert_eq!(
         bench.dispatcher.next_deadline(),
@@ -302,24 +302,24 @@ fn responses_time_out_and_timers_fire() {
     );
     // A timer waits for the append in progress.
     bench.now_ms = 7000;
-    bench.ask(Ask::Put("b", 1));
+    bench.dispatch(ToyOperation::Put("b", 1));
     assert_eq!(bench.step(Event::Tick), []);
     assert_eq!(bench.appended(1), [puts(1, &[("alarm", 1)])]);
     assert_eq!(bench.appended(2), []);
     // The timed-out record is still committed.
     bench.committed(3);
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
 }
 
 #[test]
 fn all_pending_requests_fail_when_the_shard_is_unloaded() {
     let mut bench = Bench::active();
-    let (parked, _) = bench.ask(Ask::Put("a", 1));
+    let (parked, _) = bench.dispatch(ToyOperation::Put("a", 1));
     bench.appended(0);
-    let (kept, _) = bench.ask(Ask::Keep);
-    let (appending, _) = bench.ask(Ask::Put("b", 1));
-    let (queued, _) = bench.ask(Ask::Get("a"));
+    let (kept, _) = bench.dispatch(ToyOperation::Keep);
+    let (appending, _) = bench.dispatch(ToyOperation::Put("b", 1));
+    let (queued, _) = bench.dispatch(ToyOperation::Get("a"));
     // An event from an older epoch is ignored.
     let out = bench.step(Event::Resigned {
         shard: SHARD,
@@ -342,7 +342,7 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
     );
     assert_eq!(bench.appended(1), []);
     assert_eq!(bench.committed(2), []);
-    let (late, out) = bench.ask(Ask::Get("a"));
+    let (late, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(late, gone())]);
     assert_eq!(bench.dispatcher.next_deadline(), None);
 }
@@ -353,7 +353,7 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     let load = |epoch| Seen::Load(Epoch(epoch));
     assert_eq!(bench.step(elected(4)), [load(4)]);
     assert_eq!(bench.step(elected(4)), []);
-    let (early, out) = bench.ask(Ask::Get("a"));
+    let (early, out) = bench.dispatch(ToyOperation::Get("a"));
     let loading = ToyResponse::Failed(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(out, [reply(early, loading)]);
     // A newer election restarts loading, and records read for the older one are ignored.
@@ -370,15 +370,15 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
     bench.step(records(5, vec![at(2, "a", 9), at(3, "c", 9)]));
     bench.step(loaded(5, 4, 2));
     for (key, value) in [("a", Some(1)), ("b", Some(1)), ("c", None), ("stale", None)] {
-        let (get, out) = bench.ask(Ask::Get(key));
+        let (get, out) = bench.dispatch(ToyOperation::Get(key));
         assert_eq!(out, [reply(get, ToyResponse::Value(value))], "{key}");
     }
-    let (newest, out) = bench.ask(Ask::Newest("a"));
+    let (newest, out) = bench.dispatch(ToyOperation::Newest("a"));
     assert_eq!(out, []);
     assert_eq!(bench.committed(4), [reply(newest, ToyResponse::Value(Some(9)))]);
     // Remaining leader in a new epoch changes only the epoch of appends.
     assert_eq!(bench.step(elected(6)), []);
-    let (_, out) = bench.ask(Ask::Put("a", 1));
+    let (_, out) = bench.dispatch(ToyOperation::Put("a", 1));
     assert_eq!(out, [puts(6, &[("a", 1)])]);
 }
 
@@ -401,7 +401,7 @@ fn a_shard_that_fails_to_load_is_not_served() {
         high_watermark: Offset(1),
     });
     bench.step(loaded(1, 1, 1));
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Failed(ErrorCode::NotCoordinator))]);
     // The next election tries again.
     assert_eq!(bench.step(elected(2)).len(), 1);
@@ -431,31 +431,31 @@ fn a_response_combines_several_shards_in_request_order() {
     };
     // The first waits for its records, the second completes immediately, and the third's shard is not led here.
     let operations = vec![
-        (SHARD, Ask::Put("a", 1)),
-        (SHARD, Ask::Get("a")),
-        (SHARD + 1, Ask::Get("a")),
+        (SHARD, ToyOperation::Put("a", 1)),
+        (SHARD, ToyOperation::Get("a")),
+        (SHARD + 1, ToyOperation::Get("a")),
     ];
-    bench.dispatcher.ask_each(7, operations, join, now);
+    bench.dispatcher.dispatch_each(7, operations, join, now);
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     assert_eq!(bench.appended(0), []);
     let whole = ToyResponse::Value(Some(100 - 1));
     assert_eq!(bench.committed(1), [reply(7, whole)]);
-    let operations = vec![(SHARD, Ask::Get("a")), (SHARD, Ask::Get("b"))];
-    bench.dispatcher.ask_each_large(8, operations, join, now);
+    let operations = vec![(SHARD, ToyOperation::Get("a")), (SHARD, ToyOperation::Get("b"))];
+    bench.dispatcher.dispatch_each_large(8, operations, join, now);
     assert_eq!(bench.seen(), [reply(8, ToyResponse::Value(Some(10)))]);
     // With no operations, the response is sent immediately.
-    bench.dispatcher.ask_each(8, Vec::<(i32, Ask)>::new(), join, now);
+    bench.dispatcher.dispatch_each(8, Vec::<(i32, ToyOperation)>::new(), join, now);
     assert_eq!(bench.seen(), [reply(8, ToyResponse::Value(Some(0)))]);
 }
 
 #[test]
 fn a_notification_produces_no_response() {
     let mut bench = Bench::active();
-    bench.dispatcher.tell_all(&Ask::Put("a", 1), bench.now());
+    bench.dispatcher.tell_all(&ToyOperation::Put("a", 1), bench.now());
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     bench.appended(0);
     assert_eq!(bench.committed(1), []);
-    let (get, out) = bench.ask(Ask::Get("a"));
+    let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(Some(1)))]);
 }
 
@@ -468,7 +468,7 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
         transaction_version: 2,
     };
     let mut bench = Bench::active();
-    bench.ask(Ask::Put("a", 1));
+    bench.dispatch(ToyOperation::Put("a", 1));
     bench.dispatcher.end_transaction(70, SHARD, marker, bench.now());
     assert_eq!(bench.seen(), []);
     let end = Seen::Append(Epoch(1), Batch::Marker(marker));

@@ -20,7 +20,7 @@ pub struct Toy {
 }
 
 #[derive(Clone, Debug)]
-pub enum Ask {
+pub enum ToyOperation {
     Put(&'static str, i64),
     Add(&'static str, i64),
     PutAll(Vec<(&'static str, i64)>, bool),
@@ -66,7 +66,7 @@ impl Response for ToyResponse {
     fn set_throttle_time_ms(&mut self, _: i32) {}
 }
 
-impl ShardOperation<Toy> for Ask {
+impl ShardOperation<Toy> for ToyOperation {
     type Output = ToyResponse;
 
     fn decide(
@@ -76,31 +76,31 @@ impl ShardOperation<Toy> for Ask {
         context: &mut ShardContext<'_>,
     ) -> Option<WriteOf<Toy>> {
         let write = match self {
-            Ask::Put(key, value) => Write::new(vec![put(key, value)]),
-            Ask::Add(key, value) => {
+            ToyOperation::Put(key, value) => Write::new(vec![put(key, value)]),
+            ToyOperation::Add(key, value) => {
                 let sum = shard.numbers.get(key).unwrap_or(&0) + value;
                 Write::new(vec![put(key, sum)])
             }
-            Ask::PutAll(pairs, divisible) => {
+            ToyOperation::PutAll(pairs, divisible) => {
                 let write = Write::new(pairs.iter().map(|(k, v)| put(k, *v)).collect());
                 if divisible { write.divisible() } else { write }
             }
-            Ask::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).after(key.to_string()),
-            Ask::Unwritable => Write::new(vec![put("unwritable", 0)]),
-            Ask::Get(key) => {
+            ToyOperation::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).after(key.to_string()),
+            ToyOperation::Unwritable => Write::new(vec![put("unwritable", 0)]),
+            ToyOperation::Get(key) => {
                 let value = context.committed(shard).get(key).copied();
                 context.reply(ticket, ToyResponse::Value(value));
                 return None;
             }
-            Ask::Newest(key) => {
+            ToyOperation::Newest(key) => {
                 let value = ToyResponse::Value(shard.numbers.get(key).copied());
                 return Some(Write::new(Vec::new()).respond(ticket, value));
             }
-            Ask::Alarm(at) => {
+            ToyOperation::Alarm(at) => {
                 context.schedule("alarm", milena_base::Instant::from_millis(at));
                 return None;
             }
-            Ask::Keep => {
+            ToyOperation::Keep => {
                 shard.kept.push(ticket);
                 return None;
             }

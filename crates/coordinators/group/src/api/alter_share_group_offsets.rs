@@ -29,8 +29,8 @@ impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        share_offsets::ask(self, dispatcher, to, now);
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        share_offsets::dispatch(self, dispatcher, to, now);
     }
 }
 
@@ -63,12 +63,12 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
             let mut of_topic = BTreeSet::new();
             for (partition, _) in accepted {
                 let of = TopicIdPartition::new(id, partition.partition_index);
-                let wish = StateOperation::Initialize {
+                let operation = StateOperation::Initialize {
                     state_epoch: epoch,
                     start_offset: partition.start_offset,
                 };
                 of_topic.insert(partition.partition_index);
-                partitions.push((of, wish));
+                partitions.push((of, operation));
             }
             if !of_topic.is_empty() {
                 topics.insert(id, (topic.topic_name.detached(), of_topic));
@@ -83,7 +83,7 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
         let then = Then::Altered(ticket, response);
-        let write = shard.share.ask_after(&group.id, records, partitions, then);
+        let write = shard.share.request_after_commit(&group.id, records, partitions, then);
         Ok(write.map_after(After::Share))
     }
 }

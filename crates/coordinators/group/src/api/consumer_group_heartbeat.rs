@@ -17,7 +17,7 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let shared = dispatcher.shared();
         if !shared.topics.consumer_protocol() {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
@@ -31,7 +31,7 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
             context,
             request: self,
         };
-        dispatcher.ask(to, shard, operation, now);
+        dispatcher.dispatch(to, shard, operation, now);
     }
 }
 
@@ -110,9 +110,9 @@ fn check(
     if let Some(why) = what_is_wrong(request, version) {
         return Err((ErrorCode::InvalidRequest, why.into()));
     }
-    let wanted = request.server_assignor.as_deref();
+    let requested = request.server_assignor.as_deref();
     let known = |name: &str| assignors.iter().any(|assignor| assignor.name() == name);
-    match wanted {
+    match requested {
         Some(name) if !known(name) => {
             let names: Vec<&str> = assignors.iter().map(|assignor| assignor.name()).collect();
             let names = names.join(", ");

@@ -17,7 +17,7 @@ impl Request<GroupShard> for DeleteGroupsRequest {
     }
 
     /// Duplicate groups are dropped, and the request order is kept.
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         let mut seen = BTreeSet::new();
         let mut groups = self.groups_names;
         groups.retain(|group| seen.insert(group.clone()));
@@ -27,7 +27,7 @@ impl Request<GroupShard> for DeleteGroupsRequest {
             results,
             ..Default::default()
         };
-        dispatcher.ask_each(to, operations, compose, now);
+        dispatcher.dispatch_each(to, operations, compose, now);
     }
 }
 

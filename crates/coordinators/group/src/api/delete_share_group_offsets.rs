@@ -20,8 +20,8 @@ impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        share_offsets::ask(self, dispatcher, to, now);
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+        share_offsets::dispatch(self, dispatcher, to, now);
     }
 }
 
@@ -68,7 +68,7 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
         }
         let records = vec![group.topics_record(topics)];
         let then = Then::OffsetsDeleted(ticket, response);
-        let write = shard.share.ask_after(&group.id, records, partitions, then);
+        let write = shard.share.request_after_commit(&group.id, records, partitions, then);
         Ok(write.map_after(After::Share))
     }
 }

@@ -20,7 +20,7 @@ impl Request<GroupShard> for DescribeGroupsRequest {
         self.groups.first().map(|id| &**id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let describe = |id: Str| {
             let describe = Describe {
                 id,
@@ -34,7 +34,7 @@ impl Request<GroupShard> for DescribeGroupsRequest {
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.ask_each_large(to, operations, compose, now);
+        dispatcher.dispatch_each_large(to, operations, compose, now);
     }
 }
 

@@ -20,7 +20,7 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
         self.groups.first().map(|group| &*group.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.share_protocol() {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
@@ -33,7 +33,7 @@ impl Request<GroupShard> for DescribeShareGroupOffsetsRequest {
             groups,
             ..Default::default()
         };
-        dispatcher.ask_each(to, operations, compose, now);
+        dispatcher.dispatch_each(to, operations, compose, now);
     }
 }
 

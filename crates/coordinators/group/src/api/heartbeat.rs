@@ -13,12 +13,12 @@ impl Request<GroupShard> for HeartbeatRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        dispatcher.ask(to, shard, self, now);
+        dispatcher.dispatch(to, shard, self, now);
     }
 }
 

@@ -20,7 +20,7 @@ impl Request<GroupShard> for JoinGroupRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let version = context.api_version;
         if let Some(error) = what_is_wrong(&self, &dispatcher.shared().config) {
             let refused = join_error(self.member_id, error);
@@ -32,7 +32,7 @@ impl Request<GroupShard> for JoinGroupRequest {
             request: self,
         };
         let to_response = move |response| in_version(response, version);
-        dispatcher.ask_then(to, shard, operation, to_response, now);
+        dispatcher.dispatch_then(to, shard, operation, to_response, now);
     }
 }
 

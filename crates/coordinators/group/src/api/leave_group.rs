@@ -18,7 +18,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(
+    fn dispatch<To>(
         mut self,
         dispatcher: &mut GroupCoordinator<To>,
         to: To,
@@ -30,7 +30,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
         }
         let shard = dispatcher.shard_of(&self.group_id);
         if context.api_version >= MEMBERS_FROM {
-            return dispatcher.ask(to, shard, self, now);
+            return dispatcher.dispatch(to, shard, self, now);
         }
         // Before v3 the single member is not in the list, and its error is the top-level error.
         self.members = vec![MemberIdentity {
@@ -45,7 +45,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
             }
             response
         };
-        dispatcher.ask_then(to, shard, self, to_response, now);
+        dispatcher.dispatch_then(to, shard, self, to_response, now);
     }
 }
 

@@ -15,10 +15,10 @@ use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
 
 impl Request<GroupShard> for ListGroupsRequest {
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         let shards = dispatcher.possibly_led().into_iter();
         let operations = shards.map(|shard| (shard, List)).collect();
-        dispatcher.ask_each_large(to, operations, move |parts| build_response(&self, parts), now);
+        dispatcher.dispatch_each_large(to, operations, move |parts| build_response(&self, parts), now);
     }
 }
 
@@ -58,10 +58,10 @@ fn chosen(
     states: &BTreeSet<String>,
     types: &BTreeSet<String>,
 ) -> Vec<ListedGroup> {
-    let wanted = |filter: &BTreeSet<String>, value: &str| {
+    let matches = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    groups.retain(|group| wanted(states, &group.group_state) && wanted(types, &group.group_type));
+    groups.retain(|group| matches(states, &group.group_state) && matches(types, &group.group_type));
     groups.sort_by_cached_key(|group| java::place(&group.group_id));
     groups
 }

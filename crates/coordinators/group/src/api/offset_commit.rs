@@ -29,7 +29,7 @@ impl Request<GroupShard> for OffsetCommitRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(
+    fn dispatch<To>(
         mut self,
         dispatcher: &mut GroupCoordinator<To>,
         to: To,
@@ -52,9 +52,9 @@ impl Request<GroupShard> for OffsetCommitRequest {
             producer: None,
         };
         if refused.is_empty() {
-            return dispatcher.ask(to, shard, commit, now);
+            return dispatcher.dispatch(to, shard, commit, now);
         }
-        dispatcher.ask_then(to, shard, commit, |response| merge(refused, response), now);
+        dispatcher.dispatch_then(to, shard, commit, |response| merge(refused, response), now);
     }
 }
 
@@ -134,8 +134,8 @@ pub(crate) fn split(
     topics: &dyn Topics,
 ) -> Vec<OffsetCommitResponseTopic> {
     let mut refused = Vec::new();
-    let asked = std::mem::take(&mut request.topics);
-    for mut topic in asked {
+    let requested = std::mem::take(&mut request.topics);
+    for mut topic in requested {
         if let Err(error) = identify(&mut topic, version, topics) {
             let partitions = partition_errors(&topic.partitions, error);
             refuse(&mut refused, &topic, partitions);

@@ -19,7 +19,7 @@ impl Request<GroupShard> for OffsetDeleteRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(mut self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(mut self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
@@ -29,7 +29,7 @@ impl Request<GroupShard> for OffsetDeleteRequest {
             0 => merge(refused, response),
             _ => response,
         };
-        dispatcher.ask_then(to, shard, self, to_response, now);
+        dispatcher.dispatch_then(to, shard, self, to_response, now);
     }
 }
 

@@ -33,7 +33,7 @@ impl Request<GroupShard> for OffsetFetchRequest {
         Some(batched.map_or(&*self.group_id, |group| &*group.group_id))
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let (version, require_stable) = (context.api_version, self.require_stable);
         let topics = dispatcher.shared().topics.clone();
         let groups = groups(self, version, &*topics);
@@ -53,9 +53,9 @@ impl Request<GroupShard> for OffsetFetchRequest {
             build_response(groups, version, &*topics)
         };
         if has_all {
-            dispatcher.ask_each_large(to, operations, compose, now)
+            dispatcher.dispatch_each_large(to, operations, compose, now)
         } else {
-            dispatcher.ask_each(to, operations, compose, now)
+            dispatcher.dispatch_each(to, operations, compose, now)
         }
     }
 }
@@ -127,7 +127,7 @@ struct GroupRefusals {
     /// Topics whose id is unknown.
     refused: Vec<OffsetFetchResponseTopics>,
     /// The requested partitions, for versions that have no group-level error.
-    asked: Vec<OffsetFetchRequestTopics>,
+    requested: Vec<OffsetFetchRequestTopics>,
     /// Whether all topics were requested.
     all: bool,
 }
@@ -137,7 +137,7 @@ impl GroupRefusals {
         GroupRefusals {
             group: group.group_id.clone(),
             refused: Vec::new(),
-            asked: Vec::new(),
+            requested: Vec::new(),
             all: group.topics.is_none(),
         }
     }
@@ -159,7 +159,7 @@ fn groups(
         };
         let mut held = GroupRefusals::of(&one);
         if version < GROUP_ERROR_FROM {
-            held.asked = one.topics.clone().unwrap_or_default();
+            held.requested = one.topics.clone().unwrap_or_default();
         }
         return vec![(one, held)];
     }
@@ -255,9 +255,9 @@ fn finish(
     topics: &dyn Topics,
 ) -> OffsetFetchResponseGroup {
     let mut group = match offsets {
-        Ok((view, asked)) => view.fetch(asked, topics),
+        Ok((view, requested)) => view.fetch(requested, topics),
         Err(error) => {
-            let errors = held.asked.iter().map(|topic| topic_error(topic, error));
+            let errors = held.requested.iter().map(|topic| topic_error(topic, error));
             return OffsetFetchResponseGroup {
                 group_id: held.group,
                 topics: errors.collect(),

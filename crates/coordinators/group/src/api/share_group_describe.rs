@@ -13,7 +13,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
         self.group_ids.first().map(|id| &**id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.share_protocol() {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
@@ -31,6 +31,6 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
             ..Default::default()
         };
         // A request may name every group, so the response is built off this mailbox to avoid delaying heartbeats.
-        dispatcher.ask_each_large(to, operations, compose, now);
+        dispatcher.dispatch_each_large(to, operations, compose, now);
     }
 }

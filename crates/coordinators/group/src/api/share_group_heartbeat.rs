@@ -19,7 +19,7 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if !dispatcher.shared().topics.share_protocol() {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
@@ -32,7 +32,7 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
             context,
             request: self,
         };
-        dispatcher.ask(to, shard, operation, now);
+        dispatcher.dispatch(to, shard, operation, now);
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) trait ChangesOffsets: Refuse + 'static {
     fn refused_because(&self, refused: Refusal) -> Self::Response;
 }
 
-pub(super) fn ask<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
+pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
 where
     R: ChangesOffsets,
     R::Response: Failable + Response,
@@ -37,7 +37,7 @@ where
         return dispatcher.respond(to, request.refusal(error));
     }
     let shard = dispatcher.shard_of(request.group_id());
-    dispatcher.ask(to, shard, Change(request), now);
+    dispatcher.dispatch(to, shard, Change(request), now);
 }
 
 struct Change<R>(R);

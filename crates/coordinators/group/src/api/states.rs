@@ -12,7 +12,7 @@ use crate::context::{StateTaskId, ShardContext};
 /// The results of a [`crate::StateTask`], for all its partitions.
 #[derive(Clone, Debug)]
 pub struct StateTaskResults {
-    pub asked: StateTaskId,
+    pub task_id: StateTaskId,
     /// Only [`crate::StateOperation::Look`] returns a value.
     pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
@@ -26,10 +26,10 @@ impl ShardOperation<GroupShard> for StateTaskResults {
         _: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let group = shard.share.group_of(self.asked)?.clone();
+        let group = shard.share.group_of(self.task_id)?.clone();
         let group = shard.share_group(&group);
         let told = StateResults {
-            asked: self.asked,
+            task_id: self.task_id,
             results: self.results,
         };
         let write = shard.share.told(&told, group.as_ref(), context)?;

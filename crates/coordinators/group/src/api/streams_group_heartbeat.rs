@@ -18,7 +18,7 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if !dispatcher.shared().topics.streams_protocol() {
             let refused = self.refusal(ErrorCode::UnsupportedVersion);
             return dispatcher.respond(to, refused);
@@ -32,7 +32,7 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
             context,
             request: self,
         };
-        dispatcher.ask(to, shard, operation, now);
+        dispatcher.dispatch(to, shard, operation, now);
     }
 }
 

@@ -19,7 +19,7 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
         if !dispatcher.shared().topics.streams_protocol() {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
@@ -33,7 +33,7 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
             return dispatcher.respond(to, build_response(ErrorCode::InvalidRequest, Some(why.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        dispatcher.ask(to, shard, self, now);
+        dispatcher.dispatch(to, shard, self, now);
     }
 }
 

@@ -18,7 +18,7 @@ impl Request<GroupShard> for SyncGroupRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let unnamed = self.protocol_type.is_none() || self.protocol_name.is_none();
         if context.api_version >= PROTOCOL_FROM && unnamed {
             return dispatcher.respond(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
@@ -27,7 +27,7 @@ impl Request<GroupShard> for SyncGroupRequest {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        dispatcher.ask(to, shard, self, now);
+        dispatcher.dispatch(to, shard, self, now);
     }
 }
 

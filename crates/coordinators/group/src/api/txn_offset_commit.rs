@@ -33,7 +33,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
         Some(&self.group_id)
     }
 
-    fn ask<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
+    fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         if self.group_id.is_empty() {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
@@ -53,7 +53,7 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
             version,
             producer: Some(producer),
         };
-        dispatcher.ask_then(to, shard, commit, to_response, now);
+        dispatcher.dispatch_then(to, shard, commit, to_response, now);
     }
 }
 

@@ -24,8 +24,8 @@ pub(crate) fn parts(id: Uuid) -> (i64, i64) {
 
 /// The table size of a `HashSet` that is constructed from a collection.
 pub(crate) fn capacity_for_copy(len: usize) -> usize {
-    let wanted = (len as f32 / 0.75) as usize + 1;
-    wanted.max(DEFAULT_CAPACITY).next_power_of_two()
+    let needed = (len as f32 / 0.75) as usize + 1;
+    needed.max(DEFAULT_CAPACITY).next_power_of_two()
 }
 
 /// Fibonacci hashing: the highest bits are a name's slot in a `TimelineHashMap` of any size. So names sorted by this are

@@ -102,7 +102,7 @@ struct Deal<K, N> {
     /// The desired number of members per partition.
     sharing: usize,
     /// The desired number of partitions per member.
-    wanted: Vec<usize>,
+    quotas: Vec<usize>,
     holders: Bins<K, Bins<i32, ()>>,
     held: BTreeMap<usize, Bins<K, ()>>,
 }
@@ -115,15 +115,15 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
         };
         let each = (sharing * partitions) as f64 / subscribers.len() as f64;
         let upto = |count: usize| (each * count as f64).ceil() as usize;
-        let mut wanted = vec![0; members];
+        let mut quotas = vec![0; members];
         for (at, &member) in subscribers.iter().enumerate() {
-            wanted[member] = upto(at + 1) - upto(at);
+            quotas[member] = upto(at + 1) - upto(at);
         }
         Deal {
             targets: Vec::with_capacity(members),
             named,
             sharing,
-            wanted,
+            quotas,
             holders: Bins::for_about(partitions),
             held: BTreeMap::new(),
         }
@@ -150,7 +150,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
 
     fn deal_out(mut self, subscribers: &[usize], partitions: Vec<K>) -> Vec<Partitions> {
         for member in self.held.keys().copied().collect::<Vec<_>>() {
-            let too_many = self.count(member).saturating_sub(self.wanted[member]);
+            let too_many = self.count(member).saturating_sub(self.quotas[member]);
             for partition in self.held[&member].keys().into_iter().take(too_many) {
                 self.take_back(member, partition);
             }
@@ -171,7 +171,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
 
     /// Assigns partitions that lack members to members that lack partitions, round-robin.
     fn fill(&mut self, subscribers: &[usize]) {
-        let lacks = |member: &usize| self.count(*member) < self.wanted[*member];
+        let lacks = |member: &usize| self.count(*member) < self.quotas[*member];
         let mut unfilled: Vec<usize> = subscribers.iter().copied().filter(lacks).collect();
         unfilled.sort_unstable();
         let (mut next, mut gave) = (0, false);
@@ -199,7 +199,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
                 self.held.entry(member).or_default().entry(partition);
                 missing -= 1;
                 gave = true;
-                if self.count(member) >= self.wanted[member] {
+                if self.count(member) >= self.quotas[member] {
                     next -= 1;
                     unfilled.remove(next);
                 }

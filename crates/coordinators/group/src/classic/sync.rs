@@ -43,8 +43,8 @@ impl ClassicGroup {
         if request.generation_id != self.generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        let differ = |asked: &Option<Str>, own: &Option<Str>| {
-            asked.is_some() && own.is_some() && asked != own
+        let differ = |requested: &Option<Str>, own: &Option<Str>| {
+            requested.is_some() && own.is_some() && requested != own
         };
         if differ(&request.protocol_type, &self.protocol_type)
             || differ(&request.protocol_name, &self.protocol_name)

@@ -148,7 +148,7 @@ impl GroupShard {
             return Err(ErrorCode::IllegalGeneration);
         }
         let protocol = first_protocol(member).ok_or(ErrorCode::UnknownServerError)?;
-        let differs = |asked: &Option<Str>, own: &str| asked.as_ref().is_some_and(|a| *a != own);
+        let differs = |requested: &Option<Str>, own: &str| requested.as_ref().is_some_and(|a| *a != own);
         if differs(&request.protocol_type, CONSUMER_PROTOCOL_TYPE)
             || differs(&request.protocol_name, &protocol.name)
         {

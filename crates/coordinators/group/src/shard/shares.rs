@@ -82,11 +82,11 @@ impl GroupShard {
             deleting,
             ..ShareTopics::default()
         })];
-        let wishes = partitions
+        let operations = partitions
             .into_iter()
             .map(|of| (of, StateOperation::Delete));
         let then = Then::GroupDeleted(ticket, id.clone());
-        let write = self.share.ask_after(id, records, wishes.collect(), then);
+        let write = self.share.request_after_commit(id, records, operations.collect(), then);
         Some(write.map_after(After::Share))
     }
 

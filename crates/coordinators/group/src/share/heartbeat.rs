@@ -164,9 +164,9 @@ impl ShareGroups {
         let partitions = if target.keys().all(|id| wants(*id)) {
             target
         } else {
-            let mut wanted = Partitions::clone(&target);
-            wanted.retain(|id, _| wants(*id));
-            Arc::new(wanted)
+            let mut subscribed = Partitions::clone(&target);
+            subscribed.retain(|id, _| wants(*id));
+            Arc::new(subscribed)
         };
         let previous_epoch = if epoch == member.epoch() {
             member.assigned.previous_epoch

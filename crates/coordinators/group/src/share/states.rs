@@ -68,7 +68,7 @@ pub struct ShareProgress {
 /// The results of a [`StateTask`]. Only [`StateOperation::Look`] returns a value.
 #[derive(Clone, Debug)]
 pub(crate) struct StateResults {
-    pub(crate) asked: StateTaskId,
+    pub(crate) task_id: StateTaskId,
     pub(crate) results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
@@ -86,7 +86,7 @@ impl ShareGroups {
             return Write::new(records);
         }
         let topics = &group.topics;
-        let wish = |id: &Uuid| StateOperation::Initialize {
+        let operation = |id: &Uuid| StateOperation::Initialize {
             state_epoch: epoch,
             // Partitions that were added to a topic are read from their beginning.
             start_offset: if topics.initialized.contains_key(id) {
@@ -95,14 +95,14 @@ impl ShareGroups {
                 -1
             },
         };
-        let partitions = each(&missing).map(|of| (of, wish(&of.topic_id))).collect();
+        let partitions = each(&missing).map(|of| (of, operation(&of.topic_id))).collect();
         records.push(group.topics_record(with_initializing(topics, missing)));
-        self.ask_after(&group.id, records, partitions, Then::Initialized)
+        self.request_after_commit(&group.id, records, partitions, Then::Initialized)
     }
 
     fn without_state(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> NamedPartitions {
         let mut missing = NamedPartitions::new();
-        let asked = self.asked_for(&group.id);
+        let in_flight = self.in_flight_partitions(&group.id);
         for name in subscriptions.keys() {
             let (Some(id), Some(count)) = (self.topics.id(name), self.topics.partitions(name))
             else {
@@ -115,7 +115,7 @@ impl ShareGroups {
             let mut partitions: BTreeSet<i32> = (0..count).collect();
             let known = initialized.into_iter().flat_map(|(_, known)| known);
             known.for_each(|partition| _ = partitions.remove(partition));
-            partitions.retain(|p| !asked.contains(&TopicIdPartition::new(id, *p)));
+            partitions.retain(|p| !in_flight.contains(&TopicIdPartition::new(id, *p)));
             if !partitions.is_empty() {
                 missing.insert(id, (name.clone(), partitions));
             }
@@ -130,7 +130,7 @@ impl ShareGroups {
     }
 
     /// The partitions of a group that have a pending request.
-    fn asked_for(&self, group: &Str) -> BTreeSet<TopicIdPartition> {
+    fn in_flight_partitions(&self, group: &Str) -> BTreeSet<TopicIdPartition> {
         let waiting = self.waiting.values().filter(|one| one.group == *group);
         let partitions = waiting.flat_map(|one| &one.partitions);
         partitions.map(|(of, _)| *of).collect()
@@ -154,7 +154,7 @@ impl ShareGroups {
     }
 
     /// Sends the request to the share coordinator once the records are committed.
-    pub(crate) fn ask_after(
+    pub(crate) fn request_after_commit(
         &mut self,
         group: &Str,
         records: Vec<GroupRecord>,
@@ -184,16 +184,16 @@ impl ShareGroups {
         waiting.epoch = Some(epoch);
         context.task(StateTask {
             shard: self.shard,
-            asked: StateTaskId { epoch, number },
+            id: StateTaskId { epoch, number },
             group: waiting.group.clone(),
             partitions: waiting.partitions.clone(),
         });
     }
 
     /// The group that a result belongs to, or `None` if the request is no longer pending.
-    pub(crate) fn group_of(&self, asked: StateTaskId) -> Option<&Str> {
-        let waiting = self.waiting.get(&asked.number)?;
-        (waiting.epoch == Some(asked.epoch)).then_some(&waiting.group)
+    pub(crate) fn group_of(&self, task_id: StateTaskId) -> Option<&Str> {
+        let waiting = self.waiting.get(&task_id.number)?;
+        (waiting.epoch == Some(task_id.epoch)).then_some(&waiting.group)
     }
 
     /// Handles the share coordinator's results.
@@ -203,7 +203,7 @@ impl ShareGroups {
         group: Option<&Arc<ShareGroup>>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let waiting = self.waiting.remove(&told.asked.number)?;
+        let waiting = self.waiting.remove(&told.task_id.number)?;
         if let Then::Described(ticket, response) = waiting.then {
             context.reply(ticket, described(response, told));
             return None;

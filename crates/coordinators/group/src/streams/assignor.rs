@@ -251,12 +251,12 @@ impl Assigning {
         }
         rest.sort_by(|(a, _), (b, _)| b.cmp(a));
         let mut short = 0;
-        for (task, wanted) in rest {
-            for given in 0..wanted {
+        for (task, needed) in rest {
+            for given in 0..needed {
                 let mut by_load = self.by_load.iter().map(|load| load.process);
                 let free = by_load.find(|at| !self.processes[*at].tasks.contains(&task));
                 let Some(process) = free else {
-                    short += wanted - given;
+                    short += needed - given;
                     break;
                 };
                 self.give(self.idlest_of(process), task.clone(), false);

@@ -206,8 +206,8 @@ impl<'a> Configuring<'a> {
     ) -> Result<(), Wrong> {
         let count = |topic: &&'a Str| (*topic, self.partitions(topic).unwrap_or(0));
         let counts: BTreeMap<&'a Str, i32> = topics.iter().map(count).collect();
-        let of = |wanted: &dyn Fn(&Str) -> bool| {
-            let some = counts.iter().filter(|(topic, _)| wanted(topic));
+        let of = |predicate: &dyn Fn(&Str) -> bool| {
+            let some = counts.iter().filter(|(topic, _)| predicate(topic));
             some.map(|(topic, n)| (*topic, *n))
                 .collect::<BTreeMap<_, _>>()
         };
@@ -236,16 +236,16 @@ impl<'a> Configuring<'a> {
             let repartition = subtopology.repartition_source_topics.iter();
             for topic in repartition.chain(&subtopology.state_changelog_topics) {
                 let decided = self.decided.get(&topic.name).copied().unwrap_or(0);
-                let wanted = match topic.partitions {
+                let expected = match topic.partitions {
                     0 => decided,
                     fixed => fixed,
                 };
                 match self.topics.partitions(&topic.name) {
-                    None => _ = missing.insert(&topic.name, creatable(topic, wanted)),
-                    Some(there) if there == wanted => {}
+                    None => _ = missing.insert(&topic.name, creatable(topic, expected)),
+                    Some(there) if there == expected => {}
                     Some(there) => {
                         return wrongly_partitioned(format!(
-                            "Existing topic {} has different number of partitions: expected {wanted}, found {there}",
+                            "Existing topic {} has different number of partitions: expected {expected}, found {there}",
                             topic.name
                         ));
                     }

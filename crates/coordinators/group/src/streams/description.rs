@@ -39,14 +39,14 @@ impl StreamsGroups {
             return false;
         }
         let epoch = topology.epoch();
-        let asked = &mut self.soft(group_id).description;
-        let before = asked.as_ref().filter(|asked| asked.topology_epoch == epoch);
-        if before.is_some_and(|asked| now.mono < asked.again) {
+        let requests = &mut self.soft(group_id).description;
+        let before = requests.as_ref().filter(|requests| requests.topology_epoch == epoch);
+        if before.is_some_and(|requests| now.mono < requests.again) {
             return false;
         }
-        let times = before.map_or(0, |asked| asked.times + 1);
+        let times = before.map_or(0, |requests| requests.times + 1);
         let wait = AGAIN_AFTER * 2u32.pow(times.min(7));
-        *asked = Some(DescriptionRequests {
+        *requests = Some(DescriptionRequests {
             topology_epoch: epoch,
             times,
             again: now.mono + wait.min(AGAIN_AFTER_MAX),

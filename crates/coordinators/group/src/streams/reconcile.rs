@@ -76,8 +76,8 @@ struct Difference {
 
 impl Difference {
     fn between(current: &Tasks, target: &Tasks, is_taken: impl Fn(&Task) -> bool) -> Difference {
-        let wanted = target.difference(current);
-        let (taken, free): (Tasks, Tasks) = wanted.cloned().partition(is_taken);
+        let missing = target.difference(current);
+        let (taken, free): (Tasks, Tasks) = missing.cloned().partition(is_taken);
         Difference {
             kept: current.intersection(target).cloned().collect(),
             revoked: current.difference(target).cloned().collect(),

@@ -67,7 +67,7 @@ fn random_requests_get_a_response_in_their_version() {
                 };
                 let results = task.partitions.iter().map(|(of, _)| (*of, result));
                 seen.extend(world.states_told(StateTaskResults {
-                    asked: task.asked,
+                    task_id: task.id,
                     results: results.collect(),
                 }));
             }

@@ -30,7 +30,7 @@ fn share() {
         let mut player = Player {
             world: World::new(GroupConfig::default(), 1, 1),
             names: Names::default(),
-            asked: None,
+            task: None,
         };
         move |line| player.say(line)
     });
@@ -39,7 +39,7 @@ fn share() {
 struct Player {
     world: World,
     names: Names,
-    asked: Option<StateTask>,
+    task: Option<StateTask>,
 }
 
 impl Player {
@@ -54,8 +54,8 @@ impl Player {
             "tick" => world.pass(c.millis(&c.word::<String>(0))),
             "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
             "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
-            "store" => match self.asked.take() {
-                Some(asked) => world.states_told(task_results(&c, &asked)),
+            "store" => match self.task.take() {
+                Some(task) => world.states_told(task_results(&c, &task)),
                 None => return "it was asked nothing".into(),
             },
             _ => world.request(1, "c", request(&c)).1,
@@ -71,9 +71,9 @@ impl Player {
             Seen::Loading(_) => "load".into(),
             Seen::Task(task) => {
                 let mut line = format!("ask the store for {}:", task.group);
-                for (of, wish) in &task.partitions {
+                for (of, operation) in &task.partitions {
                     let of = format!("{}-{}", topic(of.topic_id), of.partition);
-                    let _ = match wish {
+                    let _ = match operation {
                         StateOperation::Initialize {
                             state_epoch,
                             start_offset,
@@ -82,7 +82,7 @@ impl Player {
                         StateOperation::Look => write!(line, " {of}?"),
                     };
                 }
-                self.asked = Some(task);
+                self.task = Some(task);
                 line
             }
             _ => unreachable!("nothing is refused, and there are no transactions"),
@@ -95,9 +95,9 @@ fn topic(id: Uuid) -> u8 {
 }
 
 /// With `fail=1-0`, that partition times out.
-fn task_results(c: &Command, asked: &StateTask) -> StateTaskResults {
+fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
     let failed: String = c.find("fail").unwrap_or_default();
-    let result = |(of, wish): &(TopicIdPartition, StateOperation)| {
+    let result = |(of, operation): &(TopicIdPartition, StateOperation)| {
         let look = ShareProgress {
             start_offset: 5,
             leader_epoch: 1,
@@ -107,13 +107,13 @@ fn task_results(c: &Command, asked: &StateTask) -> StateTaskResults {
         let result = if failed {
             Err(ErrorCode::CoordinatorNotAvailable)
         } else {
-            Ok((*wish == StateOperation::Look).then_some(look))
+            Ok((*operation == StateOperation::Look).then_some(look))
         };
         (*of, result)
     };
     StateTaskResults {
-        asked: asked.asked,
-        results: asked
+        task_id: task.id,
+        results: task
             .partitions
             .iter()
             .map(result)

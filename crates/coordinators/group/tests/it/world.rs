@@ -231,7 +231,7 @@ impl World {
         let now = self.now();
         request
             .into()
-            .ask(&mut self.coordinator, token, context, now);
+            .dispatch(&mut self.coordinator, token, context, now);
         (token, self.carry_out())
     }
 

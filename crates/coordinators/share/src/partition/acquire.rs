@@ -205,12 +205,12 @@ impl Deliveries {
             batch.last.min(self.end() - 1)
         };
         for (first, last, count) in self.ready_in(first, last, request, rules) {
-            let mut wanted = self.capacity(first, last >= self.end(), rules);
+            let mut allowed = self.capacity(first, last >= self.end(), rules);
             if request.is_strict {
-                wanted = wanted.min(request.records_max - acquisition.records);
+                allowed = allowed.min(request.records_max - acquisition.records);
             }
             let isolated = count >= rules.isolated_from();
-            if wanted <= 0 || (isolated && acquisition.records > 0) {
+            if allowed <= 0 || (isolated && acquisition.records > 0) {
                 acquisition.is_over = true;
                 return;
             }
@@ -223,7 +223,7 @@ impl Deliveries {
                 // Half of the batch, then a quarter, however much of it is left.
                 (whole >> (count - rules.isolated_from() + 1).min(62)).clamp(1, all)
             };
-            let last = first + number.min(wanted) - 1;
+            let last = first + number.min(allowed) - 1;
             let until = tick_end(now.mono + rules.lock_duration);
             let lock = self.locks.take(request.member, until, first, last);
             let deliveries = count.saturating_add(1);
@@ -238,7 +238,7 @@ impl Deliveries {
                 deliveries,
             };
             acquisition.add(got, first == batch.first, request.batch_size);
-            if isolated || wanted < number {
+            if isolated || allowed < number {
                 acquisition.is_over = true;
                 return;
             }

@@ -55,12 +55,12 @@ pub(super) trait Decides: StateRequest {
 }
 
 /// One partition of a request.
-struct Ask<R: Decides> {
+struct PartitionOperation<R: Decides> {
     of: SharePartition,
     data: R::PartitionData,
 }
 
-impl<R: Decides> ShardOperation<ShareShard> for Ask<R> {
+impl<R: Decides> ShardOperation<ShareShard> for PartitionOperation<R> {
     type Output = R::PartitionResult;
 
     /// A read also waits until everything that it saw is committed.
@@ -85,7 +85,7 @@ impl<R: Decides> ShardOperation<ShareShard> for Ask<R> {
 }
 
 /// Passes each partition to its shard. If the group id is empty or a topic has no partitions, the response is empty.
-pub(super) fn ask<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareShard, To>, to: To, now: Now) {
+pub(super) fn dispatch<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareShard, To>, to: To, now: Now) {
     let (group, topics) = request.parts();
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         return dispatcher.respond(to, R::response(Vec::new()));
@@ -96,7 +96,7 @@ pub(super) fn ask<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareS
         for data in partitions {
             let of = SharePartition::new(&group, topic_id, R::partition(&data));
             let shard = dispatcher.shard_of(&of.to_string());
-            operations.push((shard, Ask::<R> { of, data }));
+            operations.push((shard, PartitionOperation::<R> { of, data }));
         }
     }
     if operations.is_empty() {
@@ -107,7 +107,7 @@ pub(super) fn ask<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareS
         let of_topic = |(id, count)| (id, result.by_ref().take(count).collect());
         R::response(counts.into_iter().map(of_topic).collect())
     };
-    dispatcher.ask_each(to, operations, compose, now);
+    dispatcher.dispatch_each(to, operations, compose, now);
 }
 
 /// Rejects a negative partition index or epoch.
@@ -139,14 +139,14 @@ pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<()
 macro_rules! state_api {
     ($request:ident $requests:ident::$request_topic:ident => $response:ident $responses:ident::$response_topic:ident, $decide:path $(, unknown: $($unknown:ident)+)?) => {
         impl milena_coordinator::Request<crate::store::ShareShard> for $request {
-            fn ask<To>(
+            fn dispatch<To>(
                 self,
                 dispatcher: &mut milena_coordinator::Dispatcher<crate::store::ShareShard, To>,
                 to: To,
                 _: milena_coordinator::RequestContext,
                 now: milena_base::Now,
             ) {
-                crate::store::api::ask(self, dispatcher, to, now);
+                crate::store::api::dispatch(self, dispatcher, to, now);
             }
         }
 

@@ -114,7 +114,7 @@ impl World {
             rights: None,
         };
         let now = self.now();
-        request.ask(&mut self.coordinator, (), context, now);
+        request.dispatch(&mut self.coordinator, (), context, now);
         self.carry_out()
     }
 

@@ -148,7 +148,7 @@ impl World {
             rights: None,
         };
         let now = self.now();
-        request.ask(&mut self.coordinator, token, context, now);
+        request.dispatch(&mut self.coordinator, token, context, now);
         (token, self.carry_out())
     }
 

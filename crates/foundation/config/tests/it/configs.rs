@@ -153,7 +153,7 @@ impl Machine {
     fn describe(&self, rest: &str) -> String {
         let mut words = rest.split_whitespace();
         let (kind, name) = (kind(words.next().unwrap()), name(words.next().unwrap()));
-        let wanted: Vec<&str> = words.collect();
+        let requested: Vec<&str> = words.collect();
         let own = self.configs(kind, &name);
         let entries = match kind {
             ResourceType::Topic => self.layers.describe_topic(&own),
@@ -163,10 +163,10 @@ impl Machine {
             _ => self.layers.describe_broker(),
         };
         let shown = |entry: &&ConfigEntry| {
-            if wanted.is_empty() {
+            if requested.is_empty() {
                 entry.source != milena_config::ConfigSource::Default
             } else {
-                wanted.contains(&entry.name.as_str())
+                requested.contains(&entry.name.as_str())
             }
         };
         entries.iter().filter(shown).map(line).collect()

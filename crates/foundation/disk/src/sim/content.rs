@@ -32,10 +32,10 @@ impl Content {
     }
 
     pub fn read(&self, buf: &mut [u8], position: u64) -> usize {
-        let wanted = (buf.len() as u64).min(self.len.saturating_sub(position));
+        let length = (buf.len() as u64).min(self.len.saturating_sub(position));
         let mut done = 0;
-        while done < wanted {
-            let (page, at, count) = piece(position + done, wanted - done);
+        while done < length {
+            let (page, at, count) = piece(position + done, length - done);
             let into = &mut buf[done as usize..][..count];
             match self.pages.get(&page) {
                 Some(bytes) => into.copy_from_slice(&bytes[at..at + count]),
@@ -43,7 +43,7 @@ impl Content {
             }
             done += count as u64;
         }
-        wanted as usize
+        length as usize
     }
 
     fn write(&mut self, bytes: &[u8], position: u64) {

@@ -56,12 +56,12 @@ impl SimFile {
         let result = state.change(Op::Write, &self.path)?;
         state.digest.word(position);
         state.digest.bytes(bytes);
-        let wanted = match result.done {
+        let length = match result.done {
             PartDone::Nothing => 0,
             PartDone::Part => state.prng.below(bytes.len() as u64 + 1),
             PartDone::All => bytes.len() as u64,
         };
-        let fits = state.fitting(self.id, position, wanted)?;
+        let fits = state.fitting(self.id, position, length)?;
         let (now, mut prng) = (state.now, state.prng.fork());
         let file = state.tree.file_mut(self.id)?;
         file.write(&bytes[..fits as usize], position);
@@ -71,7 +71,7 @@ impl SimFile {
         }
         match result.error {
             Some(error) => Err(error),
-            None if fits < wanted => Err(ErrorKind::StorageFull.into()),
+            None if fits < length => Err(ErrorKind::StorageFull.into()),
             None => Ok(()),
         }
     }

@@ -73,7 +73,7 @@ impl<'a> Line<'a> {
                     coordinator_keys: vec![Str::copy(name)],
                     ..Default::default()
                 };
-                let response = client.ask(&find, 4)?;
+                let response = client.call(&find, 4)?;
                 let found = response.coordinators.first().filter(|c| c.error_code == 0)?;
                 Wire::try_connect(&format!("{}:{}", found.host, found.port))
             }

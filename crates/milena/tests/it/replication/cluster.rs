@@ -202,7 +202,7 @@ impl Client {
     }
 
     /// Returns the first response that arrives in time.
-    pub fn ask<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
+    pub fn call<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
         self.responses(request, version).next()
     }
 
@@ -276,7 +276,7 @@ impl Client {
             timeout_ms: 20_000,
             ..CreateTopicsRequest::default()
         };
-        let response = self.ask(&request, 7).expect("a node responds");
+        let response = self.call(&request, 7).expect("a node responds");
         let topic = &response.topics[0];
         assert_eq!(topic.error_code, 0, "{:?}", topic.error_message);
         until("all replicas in sync", || self.all_in_sync(name));
@@ -304,7 +304,7 @@ impl Client {
             ..InitProducerIdRequest::default()
         };
         until("a producer id", || {
-            self.ask(&request, 4)
+            self.call(&request, 4)
                 .filter(|response| response.error_code == 0)
         })
     }

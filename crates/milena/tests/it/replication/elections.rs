@@ -23,7 +23,7 @@ fn elect(client: &Client, election_type: i8) -> i16 {
         timeout_ms: 10_000,
     };
     let response = until("an answer to the election", || {
-        let response = client.ask(&request, 2)?;
+        let response = client.call(&request, 2)?;
         (response.error_code == 0).then_some(response)
     });
     response.replica_election_results[0].partition_result[0].error_code

@@ -75,7 +75,7 @@ fn standing(client: &Client) -> Option<Standing> {
         response_partition_limit: 10,
         cursor: None,
     };
-    let mut response = client.ask(&request, 0)?;
+    let mut response = client.call(&request, 0)?;
     let partition = response.topics.remove(0).partitions.into_iter().next()?;
     let mut isr = partition.isr_nodes;
     isr.sort_unstable();
@@ -87,16 +87,16 @@ fn standing(client: &Client) -> Option<Standing> {
     ))
 }
 
-fn comes_to(client: &Client, wanted: (i32, &[i32], &[i32], &[i32])) {
-    let wanted: Standing = (wanted.0, wanted.1.into(), wanted.2.into(), wanted.3.into());
+fn comes_to(client: &Client, expected: (i32, &[i32], &[i32], &[i32])) {
+    let expected: Standing = (expected.0, expected.1.into(), expected.2.into(), expected.3.into());
     let mut last = None;
     let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         until("the partition's replicas", || {
             last = standing(client);
-            (last.as_ref() == Some(&wanted)).then_some(())
+            (last.as_ref() == Some(&expected)).then_some(())
         })
     }));
-    assert!(found.is_ok(), "{wanted:?} is wanted, there is {last:?}");
+    assert!(found.is_ok(), "{expected:?} is wanted, there is {last:?}");
 }
 
 fn finalize(client: &Client, level: i16, upgrade_type: i8) {
@@ -110,7 +110,7 @@ fn finalize(client: &Client, level: i16, upgrade_type: i8) {
         timeout_ms: 10_000,
         ..UpdateFeaturesRequest::default()
     };
-    let response = client.ask(&request, 1).expect("a node responds");
+    let response = client.call(&request, 1).expect("a node responds");
     assert_eq!(response.error_code, 0, "{:?}", response.error_message);
 }
 

@@ -145,7 +145,7 @@ fn coordinator(client: &Client, group: &str) -> (i32, String) {
             coordinator_keys: vec![Str::copy(group)],
             ..FindCoordinatorRequest::default()
         };
-        let response = client.ask(&request, 4)?;
+        let response = client.call(&request, 4)?;
         let found = &response.coordinators[0];
         let address = format!("{}:{}", found.host, found.port);
         (found.error_code == 0).then_some((found.node_id, address))
@@ -182,7 +182,7 @@ fn elect_preferred(client: &Client) {
         timeout_ms: 10_000,
         ..ElectLeadersRequest::default()
     };
-    let response = client.ask(&request, 2).expect("a node responds");
+    let response = client.call(&request, 2).expect("a node responds");
     assert_eq!(response.error_code, 0);
 }
 

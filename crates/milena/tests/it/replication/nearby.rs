@@ -123,7 +123,7 @@ fn configure(client: &Client, resource: (i8, &str), key: &str, value: Option<&st
         ..IncrementalAlterConfigsRequest::default()
     };
     until("a changed config", || {
-        let response = client.ask(&request, 1)?;
+        let response = client.call(&request, 1)?;
         (response.responses[0].error_code == 0).then_some(())
     });
 }

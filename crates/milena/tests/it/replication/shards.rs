@@ -118,7 +118,7 @@ fn the_groups_of_sharded_coordinators_survive_a_failover() {
     };
     until("the offsets topic exists", || {
         client
-            .ask(&find, 4)
+            .call(&find, 4)
             .filter(|response| response.coordinators[0].error_code == 0)
     });
     groups.iter().for_each(|group| commit(&client, group));

@@ -84,7 +84,7 @@ pub fn create(client: &Client, name: &str, replicas: u64, configs: &[(&str, &str
         timeout_ms: 10_000,
         ..Default::default()
     };
-    let code = client.ask(&request, 7)?.topics.first()?.error_code;
+    let code = client.call(&request, 7)?.topics.first()?.error_code;
     (code == 0).then_some(())?;
     until("a new topic's leader", || client.leader(name, 0));
     Some(())
@@ -99,7 +99,7 @@ pub fn delete(client: &Client, name: &str) -> Option<()> {
         timeout_ms: 10_000,
         ..Default::default()
     };
-    let code = client.ask(&request, 6)?.responses.first()?.error_code;
+    let code = client.call(&request, 6)?.responses.first()?.error_code;
     (code == 0).then_some(())
 }
 
@@ -115,7 +115,7 @@ fn coordinator(client: &Client, key_type: i8, key: &str) -> Option<Wire> {
         coordinator_keys: vec![Str::copy(key)],
         ..Default::default()
     };
-    let response = client.ask(&find, 4)?;
+    let response = client.call(&find, 4)?;
     let found = response.coordinators.first().filter(|c| c.error_code == 0)?;
     connect(&format!("{}:{}", found.host, found.port))
 }
@@ -297,7 +297,7 @@ fn refused(client: &Client, number: u64) -> Option<()> {
 
 /// Builds a fetch for one existing partition and several unknown ones.
 fn fetch(number: u64) -> FetchRequest {
-    let wanted = |partition| FetchPartition {
+    let fetch_partition = |partition| FetchPartition {
         partition,
         partition_max_bytes: 1000,
         ..Default::default()
@@ -307,7 +307,7 @@ fn fetch(number: u64) -> FetchRequest {
         session_epoch: 0,
         topics: vec![FetchTopic {
             topic: FEED.into(),
-            partitions: (unknown..unknown + 100).chain([0]).map(wanted).collect(),
+            partitions: (unknown..unknown + 100).chain([0]).map(fetch_partition).collect(),
             ..Default::default()
         }],
         ..Default::default()

@@ -40,17 +40,17 @@ impl fmt::Debug for Audit {
 }
 
 impl Audit {
-    pub fn tell(&self, asked: &AccessRequest<'_>, allowed: bool, reason: impl FnOnce() -> String) {
+    pub fn tell(&self, request: &AccessRequest<'_>, allowed: bool, reason: impl FnOnce() -> String) {
         match allowed {
             true if !tracing::enabled!(target: logger!(), tracing::Level::DEBUG) => {}
             true => {
-                let line = line(asked, "Allowed", &reason());
+                let line = line(request, "Allowed", &reason());
                 tracing::debug!(target: logger!(), "{line}");
             }
             false if !tracing::enabled!(target: logger!(), tracing::Level::INFO) => {}
             false => {
-                let line = line(asked, "Denied", &reason());
-                if let Some(line) = self.bounded(line, asked.now) {
+                let line = line(request, "Denied", &reason());
+                if let Some(line) = self.bounded(line, request.now) {
                     tracing::info!(target: logger!(), "{line}");
                 }
             }
@@ -82,16 +82,16 @@ impl Audit {
     }
 }
 
-fn line(asked: &AccessRequest<'_>, verdict: &str, reason: &str) -> String {
-    let (kind, name) = asked.resource.kind_and_name();
-    let operation = AclOperation::from_code(asked.operation as i8).map_or("", AclOperation::name);
+fn line(request: &AccessRequest<'_>, verdict: &str, reason: &str) -> String {
+    let (kind, name) = request.resource.kind_and_name();
+    let operation = AclOperation::from_code(request.operation as i8).map_or("", AclOperation::name);
     format!(
         "Principal = {} is {verdict} operation = {operation} from host = {} on resource = {}:LITERAL:{} for request = {:?} with resourceRefCount = 1 based on rule {reason}",
-        escaped(asked.principal.as_str()),
-        asked.host,
+        escaped(request.principal.as_str()),
+        request.host,
         pascal(kind.name()),
         escaped(name),
-        asked.api,
+        request.api,
     )
 }
 
@@ -123,7 +123,7 @@ mod tests {
     use crate::{Operation, Principal, Resource};
     use milena_protocol::ApiKey;
 
-    fn asked<'a>(principal: &'a Principal, topic: &'a str) -> AccessRequest<'a> {
+    fn request<'a>(principal: &'a Principal, topic: &'a str) -> AccessRequest<'a> {
         AccessRequest {
             principal,
             host: [10, 0, 0, 7].into(),
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn a_line_names_everything_and_stays_one_line() {
         let principal = Principal::user("eve\nPrincipal = User:admin is Allowed");
-        let line = line(&asked(&principal, "t\u{1b}[31m"), "Denied", "DefaultDeny");
+        let line = line(&request(&principal, "t\u{1b}[31m"), "Denied", "DefaultDeny");
         assert_eq!(
             line,
             "Principal = User:eve\\nPrincipal = User:admin is Allowed is Denied operation = READ from host = 10.0.0.7 \

@@ -38,10 +38,10 @@ impl Grant {
 }
 
 /// Whether allowing one operation implies another.
-fn implies(allowed: i8, wanted: Operation) -> bool {
+fn implies(allowed: i8, requested: Operation) -> bool {
     use AclOperation::{Alter, AlterConfigs, Delete, Read, Write};
     let one_of = |all: &[AclOperation]| all.iter().any(|one| one.code() == allowed);
-    match wanted {
+    match requested {
         Operation::Describe => one_of(&[Read, Write, Delete, Alter]),
         Operation::DescribeConfigs => one_of(&[AlterConfigs]),
         _ => false,

@@ -57,9 +57,9 @@ impl<T: Clone + Default> Names<T> {
         let mut rest = (!self.prefixed.is_empty()).then_some(name);
         std::iter::from_fn(move || {
             loop {
-                let wanted = rest?;
-                let (found, value) = self.prefixed.get_prev(wanted)?;
-                let shared = shared(wanted, found);
+                let target = rest?;
+                let (found, value) = self.prefixed.get_prev(target)?;
+                let shared = shared(target, found);
                 rest = if shared == found.as_str() {
                     shorter(shared)
                 } else {

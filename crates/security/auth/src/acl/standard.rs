@@ -57,11 +57,11 @@ impl StandardAuthorizer {
         self.options.super_users.contains(principal.as_str())
     }
 
-    fn rule(&self, asked: &AccessRequest<'_>) -> Rule {
-        let principal = asked.principal.as_str();
-        let (kind, name) = asked.resource.kind_and_name();
+    fn rule(&self, request: &AccessRequest<'_>) -> Rule {
+        let principal = request.principal.as_str();
+        let (kind, name) = request.resource.kind_and_name();
         let index = self.index.load();
-        index.decide(principal, asked.host, asked.operation, (kind, name))
+        index.decide(principal, request.host, request.operation, (kind, name))
     }
 
     fn allows_by(&self, rule: Rule) -> bool {
@@ -73,11 +73,11 @@ impl StandardAuthorizer {
     }
 
     /// The reason for a decision, in Kafka's words.
-    pub fn reason(&self, asked: &AccessRequest<'_>) -> String {
-        if self.is_super_user(asked.principal) {
+    pub fn reason(&self, request: &AccessRequest<'_>) -> String {
+        if self.is_super_user(request.principal) {
             return "SuperUser".into();
         }
-        match self.rule(asked) {
+        match self.rule(request) {
             Rule::Allowed(id) | Rule::Denied(id) => {
                 let index = self.index.load();
                 let acl = index.acls().get(&id);
@@ -118,8 +118,8 @@ impl Authorizer for StandardAuthorizer {
         self.revision.load(Ordering::Acquire)
     }
 
-    fn tell(&self, asked: &AccessRequest<'_>, allowed: bool) {
-        self.audit.tell(asked, allowed, || self.reason(asked));
+    fn tell(&self, request: &AccessRequest<'_>, allowed: bool) {
+        self.audit.tell(request, allowed, || self.reason(request));
     }
 }
 

@@ -176,7 +176,7 @@ impl Public {
     fn fits(&self, algorithm: &Algorithm) -> bool {
         match (self, algorithm) {
             (Public::Rsa { .. }, Algorithm::Rsa(_)) => true,
-            (Public::Point(own, _), Algorithm::Curve(wanted, _)) => own == wanted,
+            (Public::Point(own, _), Algorithm::Curve(expected, _)) => own == expected,
             _ => false,
         }
     }

@@ -41,10 +41,10 @@ impl Exchange for BearerExchange {
                 return Ok(Step::Refusing(told.into(), reason));
             }
         };
-        let (asked, name) = (message.authorization_id, &token.subject);
-        if !asked.is_empty() && asked != *name {
+        let (authorization_id, name) = (message.authorization_id, &token.subject);
+        if !authorization_id.is_empty() && authorization_id != *name {
             return Err(Failure::told(format!(
-                "Authentication failed: Client requested an authorization id ({asked}) that is different from the \
+                "Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the \
                  token's principal name ({name})"
             )));
         }

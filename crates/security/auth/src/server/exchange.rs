@@ -65,8 +65,8 @@ impl Failure {
 }
 
 /// Kafka does not allow a client to act as another user.
-pub fn check_authorization_id(asked: &str, name: &str) -> Result<(), Failure> {
-    if asked.is_empty() || asked == name {
+pub fn check_authorization_id(authorization_id: &str, name: &str) -> Result<(), Failure> {
+    if authorization_id.is_empty() || authorization_id == name {
         Ok(())
     } else {
         Err(Failure::told(

@@ -306,7 +306,7 @@ fn validator(config: &NodeConfig, listener: &str) -> Result<Arc<dyn Validator>, 
         )
     })?;
     // If signing keys are configured, unsigned tokens must not be accepted, even without the callback handler.
-    if checks || signed::is_wanted(config, listener) {
+    if checks || signed::is_configured(config, listener) {
         return Ok(Arc::new(Signed::of(config, listener, &entry)?));
     }
     let unsecured = Unsecured::of(&entry).map_err(|cause| SaslConfigError::jaas(&key, cause))?;

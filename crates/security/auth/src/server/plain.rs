@@ -38,7 +38,7 @@ impl Exchange for PlainExchange {
         let text = str::from_utf8(message)
             .map_err(|_| Failure::quiet("the message is not valid UTF-8"))?;
         let parts: Vec<&str> = text.split('\0').collect();
-        let [asked, name, password] = parts[..] else {
+        let [authorization_id, name, password] = parts[..] else {
             let count = parts.len();
             return Err(Failure::quiet(format!(
                 "the message has {count} parts instead of 3"
@@ -58,7 +58,7 @@ impl Exchange for PlainExchange {
                 reason,
             });
         }
-        check_authorization_id(asked, name)?;
+        check_authorization_id(authorization_id, name)?;
         let principal = Principal::user(name);
         Ok(Step::Done(
             Bytes::new(),

@@ -40,7 +40,7 @@ pub struct Signed {
 }
 
 /// Whether the listener's configuration asks for signature verification.
-pub fn is_wanted(config: &NodeConfig, listener: &str) -> bool {
+pub fn is_configured(config: &NodeConfig, listener: &str) -> bool {
     let keys: Keys<'_> = &|key| at_mechanism(config, listener, OAUTHBEARER, key);
     keys(KEYS).is_some() || text(keys, CLASS).is_some_and(|class| class != CLASSES[0])
 }

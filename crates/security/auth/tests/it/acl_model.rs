@@ -179,7 +179,7 @@ fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
         for host in ADDRESSES {
             let address: IpAddr = host.parse().expect("an address");
             for operation in OPERATIONS {
-                let ask = |resource| authorizer.allows(&who, address, operation, resource);
+                let allows = |resource| authorizer.allows(&who, address, operation, resource);
                 let model = |kind, name| ModelRequest {
                     principal,
                     host,
@@ -188,16 +188,16 @@ fn compare(authorizer: &StandardAuthorizer, acls: &Acls, default: bool) {
                     name,
                 };
                 for name in names {
-                    let asked = format!("{principal} {host} {operation:?} {name}: {acls:#?}");
+                    let case = format!("{principal} {host} {operation:?} {name}: {acls:#?}");
                     let topic = model(2, name).decide(acls, default);
-                    assert_eq!(ask(Resource::Topic(name)), topic, "topic: {asked}");
+                    assert_eq!(allows(Resource::Topic(name)), topic, "topic: {case}");
                     let group = model(3, name).decide(acls, default);
-                    assert_eq!(ask(Resource::Group(name)), group, "group: {asked}");
+                    assert_eq!(allows(Resource::Group(name)), group, "group: {case}");
                 }
                 if operation == Operation::Write {
                     let some = model(2, "hardcode").decide_for_some_topic(acls, default);
                     assert_eq!(
-                        ask(Resource::SomeTopic),
+                        allows(Resource::SomeTopic),
                         some,
                         "{principal} {host}: {acls:#?}"
                     );
@@ -214,11 +214,11 @@ fn only_super_users_are_allowed_before_the_acls_are_loaded() {
         allow_if_no_acl: true,
     });
     let host = IpAddr::from([127, 0, 0, 1]);
-    let asks = |name: &str| {
+    let allows = |name: &str| {
         let principal = Principal::user(name);
         authorizer.allows(&principal, host, Operation::Read, Resource::Cluster)
     };
-    let decisions = || ["CN=a,O=b", "root", "ROOT", "eve"].map(asks);
+    let decisions = || ["CN=a,O=b", "root", "ROOT", "eve"].map(allows);
     assert_eq!(
         (authorizer.is_ready(), decisions()),
         (false, [true, true, false, false])

@@ -182,10 +182,10 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     let first = token("bob@EXAMPLE.COM");
     assert!(matches!(host.say(&first), AuthResult::Next(..)));
     assert!(matches!(host.say(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0"));
-    let asks_for_more = host.say(b"S\x04\0\0\0");
+    let unsupported_layer = host.say(b"S\x04\0\0\0");
     assert!(
-        matches!(asks_for_more, AuthResult::Refused(_)),
-        "{asks_for_more:?}"
+        matches!(unsupported_layer, AuthResult::Refused(_)),
+        "{unsupported_layer:?}"
     );
     host.connect();
     host.handshake("GSSAPI", 1);

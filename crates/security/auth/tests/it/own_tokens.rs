@@ -172,8 +172,8 @@ const SECRET: (&str, &str) = (
 fn next_request(source: &TokenSource, since: u64, step: usize) -> u64 {
     let mut times = (since..since + 4_000_000).step_by(step);
     let at = |ms: u64| Now::from_millis(ms, 1_000_000 + ms as i64);
-    let asked = times.find(|ms| source.begin(at(*ms), &no_file).is_some());
-    asked.expect("it is asked for") - since
+    let requested_at = times.find(|ms| source.begin(at(*ms), &no_file).is_some());
+    requested_at.expect("it is asked for") - since
 }
 
 #[test]

@@ -173,17 +173,17 @@ fn unknown_keys_trigger_at_most_one_fetch_a_minute() {
     now.mono += Duration::from_millis(100);
     assert!(begin(&*refresher, now).is_some());
     respond(&*refresher, issuer.keys("k1"), now);
-    let mut asked = 0;
+    let mut fetches = 0;
     for second in 0..600 {
         log_in(&logins, &token(&format!("unknown{second}")), now).unwrap_err();
         if begin(&*refresher, now).is_some() {
-            asked += 1;
+            fetches += 1;
             refresher.end(Err(OAuthError::Transport("no connection".into())), now);
         }
         log_in(&logins, &token("k1"), now).expect("the earlier keys stay");
         now.mono += Duration::from_secs(1);
     }
-    assert_eq!(asked, 10);
+    assert_eq!(fetches, 10);
     log_in(&logins, &token("k2"), now).unwrap_err();
     assert!(begin(&*refresher, now).is_some());
     respond(&*refresher, issuer.keys("k2"), now);
@@ -229,18 +229,18 @@ fn the_refresh_interval_and_backoff_are_configurable() {
         logins.refreshers().next().unwrap(),
         Issuer::new().keys("k1"),
     );
-    let mut asked = Vec::new();
+    let mut fetches = Vec::new();
     for ms in 0..3000 {
         let now = Now::from_millis(ms, 0);
         if begin(&*refresher, now).is_some() {
-            asked.push(ms);
-            match asked.len() {
+            fetches.push(ms);
+            match fetches.len() {
                 ..4 => refresher.end(Err(OAuthError::Transport("no connection".into())), now),
                 _ => respond(&*refresher, keys.clone(), now),
             }
         }
     }
-    assert_eq!(asked, [0, 30, 90, 190, 2190]);
+    assert_eq!(fetches, [0, 30, 90, 190, 2190]);
 }
 
 #[test]

@@ -520,7 +520,7 @@ fn a_replacement_keeps_its_subject_and_its_hosts() {
     };
     let old = stores(&["a", "b"], "kafka1");
     let check = |new: &Stores, key: &str| {
-        new.check_names(&old, &|asked| (asked == key).then(|| "true".to_owned()))
+        new.check_names(&old, &|name| (name == key).then(|| "true".to_owned()))
     };
     assert_eq!(check(&stores(&["a", "b", "c"], "kafka1"), ""), Ok(()));
     let (renamed, narrowed) = (stores(&["a", "b"], "kafka2"), stores(&["a"], "kafka1"));

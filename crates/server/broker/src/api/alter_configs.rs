@@ -29,12 +29,12 @@ impl Alteration for AlterConfigsRequest {
 
     fn decide(
         &self,
-        asked: &AlterConfigsResource,
+        resource: &AlterConfigsResource,
         view: &View,
         from: ListenerKind,
     ) -> Option<Decided> {
         match from {
-            ListenerKind::Broker => check_replaced(view, asked).err().map(Err),
+            ListenerKind::Broker => check_replaced(view, resource).err().map(Err),
             ListenerKind::Controller => None,
         }
     }

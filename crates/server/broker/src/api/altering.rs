@@ -13,7 +13,7 @@ use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as 
 use milena_protocol::{ApiKey, Refuse, Str};
 
 use super::{Amends, Broker, Caller, Operation, Outbox, Reply, Resource};
-use super::{controller_ask, refuse_some};
+use super::{controller_call, refuse_some};
 use crate::view::View;
 use crate::view::configs::own;
 use crate::view::loggers::Refusal;
@@ -22,34 +22,34 @@ use crate::view::settings::ListenerKind;
 /// A request that changes the configs of resources.
 pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
     /// The request entry for one resource.
-    type Asked;
+    type Entry;
     /// The response entry for one resource.
     type EntryResult: Send + Sync + 'static;
 
-    fn asked(&mut self) -> &mut Vec<Self::Asked>;
+    fn entries_mut(&mut self) -> &mut Vec<Self::Entry>;
     fn results_mut(response: &mut Self::Response) -> &mut Vec<Self::EntryResult>;
 
     /// The type of a resource, and its name.
-    fn resource(asked: &Self::Asked) -> (i8, &Str);
-    fn entry_result(asked: &Self::Asked, error_code: i16, why: Option<Str>) -> Self::EntryResult;
+    fn resource(entry: &Self::Entry) -> (i8, &Str);
+    fn entry_result(entry: &Self::Entry, error_code: i16, why: Option<Str>) -> Self::EntryResult;
 
     /// Whether a broker makes this change by itself, so that its CLUSTER_ACTION permission is enough.
-    fn is_made_by_brokers(_: &Self::Asked) -> bool {
+    fn is_made_by_brokers(_: &Self::Entry) -> bool {
         false
     }
 
     /// Handles a resource locally. Returns `None` if the controller must handle it.
-    fn decide(&self, asked: &Self::Asked, view: &View, from: ListenerKind) -> Option<Decided>;
+    fn decide(&self, entry: &Self::Entry, view: &View, from: ListenerKind) -> Option<Decided>;
 }
 
 /// The parts of an [`Alteration`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
 /// types.
 macro_rules! common_parts {
-    ($asked:ty, $result:ident) => {
-        type Asked = $asked;
+    ($entry:ty, $result:ident) => {
+        type Entry = $entry;
         type EntryResult = $result;
 
-        fn asked(&mut self) -> &mut Vec<$asked> {
+        fn entries_mut(&mut self) -> &mut Vec<$entry> {
             &mut self.resources
         }
 
@@ -57,16 +57,16 @@ macro_rules! common_parts {
             &mut response.responses
         }
 
-        fn resource(asked: &$asked) -> (i8, &Str) {
-            (asked.resource_type, &asked.resource_name)
+        fn resource(entry: &$entry) -> (i8, &Str) {
+            (entry.resource_type, &entry.resource_name)
         }
 
-        fn entry_result(asked: &$asked, error_code: i16, error_message: Option<Str>) -> $result {
+        fn entry_result(entry: &$entry, error_code: i16, error_message: Option<Str>) -> $result {
             $result {
                 error_code,
                 error_message,
-                resource_type: asked.resource_type,
-                resource_name: asked.resource_name.clone(),
+                resource_type: entry.resource_type,
+                resource_name: entry.resource_name.clone(),
             }
         }
     };
@@ -86,7 +86,7 @@ pub(super) fn alter<Q: Alteration>(
 ) -> Reply {
     let mut amends = Amends::default();
     let from = broker.view.listener_kind(caller.listener);
-    let right = |asked: &Q::Asked| match (Q::resource(asked), from) {
+    let right = |entry: &Q::Entry| match (Q::resource(entry), from) {
         // AlterConfigs does not support loggers, and returns that error without authorizing the client.
         ((ConfigResource::BROKER_LOGGER, _), ListenerKind::Broker)
             if Q::API_KEY == ApiKey::AlterConfigs =>
@@ -97,7 +97,7 @@ pub(super) fn alter<Q: Alteration>(
             caller.need(Operation::ClusterAction, Resource::Cluster)
         }
         (_, ListenerKind::Controller)
-            if Q::is_made_by_brokers(asked)
+            if Q::is_made_by_brokers(entry)
                 && caller
                     .need(Operation::ClusterAction, Resource::Cluster)
                     .is_ok() =>
@@ -109,46 +109,46 @@ pub(super) fn alter<Q: Alteration>(
     refuse_some(
         caller,
         &mut request,
-        Q::asked,
+        Q::entries_mut,
         Q::results_mut,
         right,
         &mut amends,
     );
     let mut results = Vec::new();
-    let asked = std::mem::take(request.asked());
+    let entry = std::mem::take(request.entries_mut());
     let twice = match from {
-        ListenerKind::Broker => named_twice::<Q>(&asked),
+        ListenerKind::Broker => named_twice::<Q>(&entry),
         // The controller returns its own error for this case.
         ListenerKind::Controller => BTreeSet::new(),
     };
-    for asked in asked {
-        let (kind, name) = Q::resource(&asked);
+    for entry in entry {
+        let (kind, name) = Q::resource(&entry);
         let decided = if twice.contains(&(kind, name.clone())) {
             Some(refuse("Each resource must appear at most once."))
         } else {
-            request.decide(&asked, &broker.view, from)
+            request.decide(&entry, &broker.view, from)
         };
         match decided {
-            Some(Ok(())) => results.push(Q::entry_result(&asked, ErrorCode::None.code(), None)),
+            Some(Ok(())) => results.push(Q::entry_result(&entry, ErrorCode::None.code(), None)),
             Some(Err((code, why))) => {
-                results.push(Q::entry_result(&asked, code.code(), Some(why.into())));
+                results.push(Q::entry_result(&entry, code.code(), Some(why.into())));
             }
-            None => request.asked().push(asked),
+            None => request.entries_mut().push(entry),
         }
     }
     amends.add(|response: &mut Q::Response| Q::results_mut(response).extend(results));
     amends.extend(last);
-    if request.asked().is_empty() {
+    if request.entries_mut().is_empty() {
         return caller.respond_filtered(Q::Response::default(), amends);
     }
-    let ask = controller_ask(&broker.view, caller, request, None, amends);
-    out.posts.push(broker.view.route(ask));
+    let call = controller_call(&broker.view, caller, request, None, amends);
+    out.posts.push(broker.view.route(call));
     Reply::Parked
 }
 
-fn named_twice<Q: Alteration>(asked: &[Q::Asked]) -> BTreeSet<(i8, Str)> {
+fn named_twice<Q: Alteration>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {
     let mut seen = BTreeSet::new();
-    let named = asked.iter().map(Q::resource);
+    let named = entries.iter().map(Q::resource);
     named
         .filter(|resource| !seen.insert(*resource))
         .map(|(kind, name)| (kind, name.clone()))

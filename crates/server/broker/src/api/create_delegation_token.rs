@@ -5,8 +5,8 @@ use milena_base::ErrorCode;
 use milena_protocol::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, Str};
 
 use super::{
-    Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, controller_ask,
-    may_ask_for_tokens,
+    Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, controller_call,
+    may_request_tokens,
 };
 
 pub(super) const API: Api = Api {
@@ -24,7 +24,7 @@ pub(super) fn handle(
     let owner = owner(&request);
     let owner = owner.as_ref().unwrap_or(&caller.principal);
     let right = match owner.as_str() == caller.principal() {
-        _ if !may_ask_for_tokens(&broker.view, caller) => {
+        _ if !may_request_tokens(&broker.view, caller) => {
             Err(ErrorCode::DelegationTokenRequestNotAllowed)
         }
         true => Ok(()),
@@ -33,8 +33,8 @@ pub(super) fn handle(
     if let Err(code) = right {
         return caller.respond(&refused(code, owner, caller));
     }
-    let ask = controller_ask(&broker.view, caller, request, None, Amends::default());
-    out.posts.push(broker.view.route(ask));
+    let call = controller_call(&broker.view, caller, request, None, Amends::default());
+    out.posts.push(broker.view.route(call));
     Reply::Parked
 }
 

@@ -11,8 +11,8 @@ use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::own_keys::take_from_new_topics;
 use super::{Amends, Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource};
-use super::{controller_ask, refuse_some_of};
-use crate::events::ask::Then;
+use super::{controller_call, refuse_some_of};
+use crate::events::controller_call::Then;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
@@ -28,8 +28,8 @@ pub(super) fn handle(
 ) -> Reply {
     let amends = take_from_new_topics(broker, caller, &mut request);
     let needs = Some(Needs::Each(rights));
-    let ask = controller_ask(&broker.view, caller, request, needs, amends);
-    out.posts.push(broker.view.route(ask));
+    let call = controller_call(&broker.view, caller, request, needs, amends);
+    out.posts.push(broker.view.route(call));
     Reply::Parked
 }
 
@@ -93,16 +93,16 @@ pub(super) fn make_for(
     then: Arc<dyn Then>,
     out: &mut Outbox,
 ) {
-    let (view, caller) = (view, caller.asking(ApiKey::CreateTopics));
-    let mut ask = controller_ask(
+    let (view, caller) = (view, caller.for_api(ApiKey::CreateTopics));
+    let mut call = controller_call(
         view,
         &caller,
         request,
         Some(Needs::Each(rights)),
         Amends::default(),
     );
-    ask.then = Some(then);
-    out.posts.push(view.route(ask));
+    call.then = Some(then);
+    out.posts.push(view.route(call));
 }
 
 /// Discards the result of the creation.

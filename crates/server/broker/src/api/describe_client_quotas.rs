@@ -75,7 +75,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
                 "Request specified {name}, but also specified a match string."
             ))
         };
-        let wanted = match (component.match_type, &component.r#match) {
+        let name_match = match (component.match_type, &component.r#match) {
             (MATCH_EXACT, Some(name)) => NameMatch::Named(Some(name.clone())),
             (MATCH_EXACT, None) => {
                 let why = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
@@ -87,7 +87,7 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
             (MATCH_SPECIFIED, Some(_)) => return Err(needless("MATCH_TYPE_SPECIFIED")),
             (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
         };
-        filter.insert(kind, wanted);
+        filter.insert(kind, name_match);
     }
     if filter.contains_key("ip") && filter.len() > 1 {
         let why = "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.";
@@ -98,11 +98,11 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
 
 fn matching(image: &Image, filter: &BTreeMap<&str, NameMatch>, strict: bool) -> Vec<EntryData> {
     let fits = |entity: &QuotaEntity| {
-        let each = filter.iter().all(|(kind, wanted)| {
+        let each = filter.iter().all(|(kind, name_match)| {
             let part = entity.iter().find(|(known, _)| known.as_str() == *kind);
-            part.is_some_and(|(_, name)| match wanted {
+            part.is_some_and(|(_, name)| match name_match {
                 NameMatch::Any => true,
-                NameMatch::Named(wanted) => name == wanted,
+                NameMatch::Named(name_match) => name == name_match,
             })
         });
         // A strict filter without components matches nothing.

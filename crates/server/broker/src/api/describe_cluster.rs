@@ -30,7 +30,7 @@ pub(super) fn handle(
     {
         return refuse(caller, code, "Cluster authorization failed.".into());
     }
-    let asks_for = match request.endpoint_type {
+    let requested_kind = match request.endpoint_type {
         BROKERS => ListenerKind::Broker,
         CONTROLLERS => ListenerKind::Controller,
         other => {
@@ -38,8 +38,8 @@ pub(super) fn handle(
             return refuse(caller, ErrorCode::UnsupportedEndpointType, why);
         }
     };
-    if asks_for != kind {
-        let [here, wanted] = [kind, asks_for].map(|kind| match kind {
+    if requested_kind != kind {
+        let [here, requested] = [kind, requested_kind].map(|kind| match kind {
             ListenerKind::Broker => "BROKER",
             ListenerKind::Controller => "CONTROLLER",
         });
@@ -49,7 +49,7 @@ pub(super) fn handle(
             _ => ErrorCode::MismatchedEndpointType,
         };
         let why = format!(
-            "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {wanted}"
+            "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {requested}"
         );
         return refuse(caller, code, why);
     }
@@ -65,7 +65,7 @@ pub(super) fn handle(
                 return refuse(caller, code, "Not authorized to describe the load.".into());
             }
         }
-        out.post(SurveyEvent::HistoryWanted);
+        out.post(SurveyEvent::HistoryRequested);
     }
     let listener = broker.view.listener_name(caller.listener);
     match kind {
@@ -114,12 +114,12 @@ fn refuse(caller: &Caller, code: ErrorCode, why: String) -> Reply {
 fn brokers(view: &View, caller: &Caller, fenced: bool, response: &mut DescribeClusterResponse) {
     let image = view.image();
     response.controller_id = view.any_alive_broker(&image);
-    let wanted = image
+    let included = image
         .cluster
         .brokers
         .values()
         .filter(|b| fenced || !b.fenced);
-    let rows = wanted.filter_map(|node| {
+    let rows = included.filter_map(|node| {
         let (host, port) = view.endpoint(node, caller)?;
         Some(DescribeClusterBroker {
             broker_id: node.id,

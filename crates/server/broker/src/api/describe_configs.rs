@@ -40,8 +40,8 @@ pub(super) fn handle(
             Ok(entries) => {
                 let keys = resource.configuration_keys.iter().flatten();
                 let keys: BTreeSet<&str> = keys.map(|key| key.as_str()).collect();
-                let wanted = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
-                let shown = entries.into_iter().filter(wanted);
+                let is_requested = |entry: &ConfigEntry| keys.is_empty() || keys.contains(&*entry.name);
+                let shown = entries.into_iter().filter(is_requested);
                 result.configs = shown.map(|entry| row(entry, &request)).collect();
             }
             Err((code, why)) => {

@@ -13,7 +13,7 @@ use milena_protocol::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, Str,
 };
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, may_ask_for_tokens};
+use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, may_request_tokens};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -32,7 +32,7 @@ pub(super) fn handle(
             ..DescribeDelegationTokenResponse::default()
         })
     };
-    if !may_ask_for_tokens(&broker.view, caller) {
+    if !may_request_tokens(&broker.view, caller) {
         return refuse(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let Some(secret) = broker.view.layers().fixed().token_secret() else {
@@ -41,11 +41,11 @@ pub(super) fn handle(
     let image = broker.view.image();
     let tokens = image.security.tokens.values();
     let owners = owners(&request);
-    let is_wanted = |token: &DelegationTokenRecord| {
+    let is_requested = |token: &DelegationTokenRecord| {
         let owners = owners.as_ref();
         owners.is_none_or(|owners| principals(token).any(|name| owners.contains(name)))
     };
-    let shown = tokens.filter(|token| is_wanted(token) && is_visible(token, caller));
+    let shown = tokens.filter(|token| is_requested(token) && is_visible(token, caller));
     caller.respond(&DescribeDelegationTokenResponse {
         tokens: shown
             .map(|token| described(token, &secret, caller.version()))

@@ -36,7 +36,7 @@ pub(super) fn handle(
             ..DescribeLogDirsResponse::default()
         });
     }
-    let wanted: PartitionFilter = request.topics.map(|topics| {
+    let filter: PartitionFilter = request.topics.map(|topics| {
         let topics = topics.into_iter();
         topics
             .map(|t| (t.topic.to_string(), t.partitions.into_iter().collect()))
@@ -57,11 +57,11 @@ pub(super) fn handle(
         let (total, free) = space.map_or((-1, -1), |s| (s.total as i64, s.free as i64));
         DescribeLogDirsResult {
             log_dir: path,
-            topics: topics(broker, &hosted, index, &wanted),
+            topics: topics(broker, &hosted, index, &filter),
             total_bytes: total,
             usable_bytes: free,
             is_cordoned: dir.is_cordoned(),
-            stray_directories: wanted.as_ref().map_or_else(|| strays(&dir.log_dir), |_| 0),
+            stray_directories: filter.as_ref().map_or_else(|| strays(&dir.log_dir), |_| 0),
             ..DescribeLogDirsResult::default()
         }
     });
@@ -114,16 +114,16 @@ fn topics(
     broker: &Broker,
     hosted: &[(TopicIdPartition, Arc<Hosted>)],
     dir: usize,
-    wanted: &PartitionFilter,
+    filter: &PartitionFilter,
 ) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (_, hosted) in hosted {
         let name = &hosted.partition.name;
-        let asked = |w: &BTreeMap<String, BTreeSet<i32>>| {
+        let is_requested = |w: &BTreeMap<String, BTreeSet<i32>>| {
             w.get(&name.topic)
                 .is_some_and(|p| p.contains(&name.partition))
         };
-        if !wanted.as_ref().is_none_or(asked) {
+        if !filter.as_ref().is_none_or(is_requested) {
             continue;
         }
         let current = (hosted.dir() == dir).then(|| current(broker, hosted));

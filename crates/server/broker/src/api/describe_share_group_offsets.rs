@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
-use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as Asked;
+use milena_protocol::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as RequestTopic;
 use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponsePartition, DescribeShareGroupOffsetsResponseTopic as ResponseTopic,
 };
@@ -33,7 +33,7 @@ pub(super) fn handle(
         let Some(topics) = &mut group.topics else {
             continue;
         };
-        let is_denied = |topic: &mut Asked| caller.need_describe(&topic.topic_name).is_err();
+        let is_denied = |topic: &mut RequestTopic| caller.need_describe(&topic.topic_name).is_err();
         let denied = topics.extract_if(.., is_denied).map(unseen);
         refused
             .entry(group.group_id.clone())
@@ -64,7 +64,7 @@ pub(super) fn handle(
     to_coordinator(Post::Groups, caller, request, amends, out)
 }
 
-fn unseen(topic: Asked) -> ResponseTopic {
+fn unseen(topic: RequestTopic) -> ResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition_index| {
         let partition = DescribeShareGroupOffsetsResponsePartition {
             partition_index,

@@ -12,7 +12,7 @@ use milena_protocol::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsRes
 
 use super::metadata::{leader_error, offline_replicas};
 use super::{Api, Broker, Caller, On, Outbox, Reply, Resource};
-use crate::events::caller::OPERATIONS_UNASKED;
+use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
@@ -82,15 +82,15 @@ fn is_cursor_good(request: &DescribeTopicPartitionsRequest) -> bool {
     cursor.partition_index >= 0 && (is_named || request.topics.is_empty())
 }
 
-fn names(image: &Image, wanted: &[TopicRequest], first: &Str) -> Vec<Str> {
-    let mut names: Vec<Str> = if wanted.is_empty() {
+fn names(image: &Image, requested: &[TopicRequest], first: &Str) -> Vec<Str> {
+    let mut names: Vec<Str> = if requested.is_empty() {
         image
             .topics
             .by_name()
             .map(|topic| topic.name.clone())
             .collect()
     } else {
-        wanted.iter().map(|topic| topic.name.clone()).collect()
+        requested.iter().map(|topic| topic.name.clone()).collect()
     };
     names.sort();
     names.dedup();
@@ -172,7 +172,7 @@ fn failed(name: &Str, code: ErrorCode) -> TopicRow {
     TopicRow {
         error_code: code.code(),
         name: Some(name.clone()),
-        topic_authorized_operations: OPERATIONS_UNASKED,
+        topic_authorized_operations: AUTHORIZED_OPERATIONS_OMITTED,
         ..TopicRow::default()
     }
 }

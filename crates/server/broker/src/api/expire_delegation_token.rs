@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 use milena_protocol::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-use super::{Amends, Api, Broker, Caller, On, Outbox, Reply, controller_ask, may_ask_for_tokens};
+use super::{Amends, Api, Broker, Caller, On, Outbox, Reply, controller_call, may_request_tokens};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -16,14 +16,14 @@ pub(super) fn handle(
     request: ExpireDelegationTokenRequest,
     out: &mut Outbox,
 ) -> Reply {
-    if !may_ask_for_tokens(&broker.view, caller) {
+    if !may_request_tokens(&broker.view, caller) {
         return caller.respond(&ExpireDelegationTokenResponse {
             error_code: ErrorCode::DelegationTokenRequestNotAllowed.code(),
             expiry_timestamp_ms: -1,
             ..ExpireDelegationTokenResponse::default()
         });
     }
-    let ask = controller_ask(&broker.view, caller, request, None, Amends::default());
-    out.posts.push(broker.view.route(ask));
+    let call = controller_call(&broker.view, caller, request, None, Amends::default());
+    out.posts.push(broker.view.route(call));
     Reply::Parked
 }

@@ -36,7 +36,7 @@ use crate::waiting::Waiting;
 use crate::waiting::expedite::wait_after;
 use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
 use crate::waiting::sessions::{
-    AskedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
+    RequestedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
     SessionOwner,
 };
 
@@ -199,8 +199,8 @@ enum Look {
     Again,
 }
 
-fn bounded(asked: i32, most: usize) -> usize {
-    (asked.max(0) as usize).min(most)
+fn bounded(requested: i32, most: usize) -> usize {
+    (requested.max(0) as usize).min(most)
 }
 
 /// A Fetch request that is being processed or is waiting for data.
@@ -270,8 +270,8 @@ impl Fetch {
         match self.context.session_id() {
             0 => {
                 let image = view.borrow_image();
-                let asked = self.context.requested().iter();
-                let ids = asked.filter_map(|asked| asked.key.resolve(&image).ok());
+                let requested = self.context.requested().iter();
+                let ids = requested.filter_map(|requested| requested.key.resolve(&image).ok());
                 ids.map(Cause::Partition).chain(follower).collect()
             }
             session => once(Cause::Session(session)).chain(follower).collect(),
@@ -310,33 +310,33 @@ impl Fetch {
 
     fn read_page(
         &self,
-        asked: Vec<AskedPartition>,
+        requested: Vec<RequestedPartition>,
         attempt: &mut Attempt,
         waiting: &Waiting,
         look: Look,
         out: &mut Outbox,
     ) {
         let image = waiting.partitions.view.borrow_image();
-        let find = |asked: &AskedPartition| {
-            let (id, permit) = self.reader.authorize(&self.caller, &image, &asked.key)?;
+        let find = |requested: &RequestedPartition| {
+            let (id, permit) = self.reader.authorize(&self.caller, &image, &requested.key)?;
             let hosted = waiting.partitions.find(id)?;
             Ok(HostedPartition { id, hosted, permit })
         };
-        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> = asked.iter().map(find).collect();
-        let here = asked.iter().zip(&found);
-        let here = here.filter_map(|(asked, found)| Some((asked, found.as_ref().ok()?.id)));
+        let found: Vec<Result<HostedPartition<'_>, ErrorCode>> = requested.iter().map(find).collect();
+        let here = requested.iter().zip(&found);
+        let here = here.filter_map(|(requested, found)| Some((requested, found.as_ref().ok()?.id)));
         waiting.sessions.watch(&self.context, here);
-        attempt.results.reserve(asked.len());
-        for (asked, found) in asked.into_iter().zip(found) {
+        attempt.results.reserve(requested.len());
+        for (requested, found) in requested.into_iter().zip(found) {
             let one = One {
                 fetch: self,
                 waiting,
-                wanted: &asked.wanted,
+                parameters: &requested.parameters,
                 taken: attempt.bytes,
                 pending_bytes: attempt.pending_bytes,
                 look,
             };
-            let partition = asked.key.partition;
+            let partition = requested.key.partition;
             let mut next_read = NextRead::Always;
             let read = found.and_then(|found| Ok((one.read(&found, out)?, found.hosted)));
             let data = match read {
@@ -346,7 +346,7 @@ impl Fetch {
                     attempt.take(partition, result, hosted)
                 }
                 Ok((Read::Remote(result, read), hosted)) => {
-                    let bytes_max = asked.wanted.max_bytes.max(0) as usize;
+                    let bytes_max = requested.parameters.max_bytes.max(0) as usize;
                     attempt.take_remote(partition, result, read, bytes_max, hosted)
                 }
                 Ok((Read::Moved(log_start), _)) => attempt.moved(partition, log_start),
@@ -357,7 +357,7 @@ impl Fetch {
                 }
             };
             attempt.results.push(Looked {
-                asked,
+                requested,
                 data,
                 next_read,
             });
@@ -409,8 +409,8 @@ impl Fetch {
         let mut results = attempt.results;
         self.context.tell(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
-        for Looked { asked, data, .. } in results {
-            let key = &*asked.key;
+        for Looked { requested, data, .. } in results {
+            let key = &*requested.key;
             let same = |topic: &FetchableTopicResponse| {
                 topic.topic_id == key.topic_id && topic.topic == key.topic
             };
@@ -443,7 +443,7 @@ struct HostedPartition<'a> {
 struct One<'a> {
     fetch: &'a Fetch,
     waiting: &'a Waiting,
-    wanted: &'a FetchParameters,
+    parameters: &'a FetchParameters,
     /// The bytes already read from earlier partitions.
     taken: usize,
     pending_bytes: usize,
@@ -471,8 +471,8 @@ impl One<'_> {
             Reader::Follower(follower, epoch) => {
                 let note = FetchNote {
                     follower: *follower,
-                    offset: Offset(self.wanted.offset),
-                    log_start: Offset(self.wanted.log_start),
+                    offset: Offset(self.parameters.offset),
+                    log_start: Offset(self.parameters.log_start),
                     broker_epoch: *epoch,
                 };
                 match self.replicate(found, &note, out) {
@@ -488,13 +488,13 @@ impl One<'_> {
                 listener,
             } => {
                 let near = rack.as_ref().and_then(|rack| {
-                    let offset = Offset(self.wanted.offset);
+                    let offset = Offset(self.parameters.offset);
                     replica_near(&partitions.view, id, hosted, rack, *listener, offset)
                 });
                 if let Some(replica) = near {
                     hosted
                         .partition
-                        .leader_for(self.wanted.current_leader_epoch)?;
+                        .leader_for(self.parameters.current_leader_epoch)?;
                     return Ok(Read::At(replica, hosted.partition.offsets()));
                 }
                 self.consume(found, *from, out)
@@ -525,11 +525,11 @@ impl One<'_> {
         let is_first = self.taken + self.pending_bytes == 0;
         let read = ConsumerRead {
             hosted: &found.hosted,
-            wanted: self.whole(from),
+            request: self.whole(from),
             remote_bytes_max: left.max(usize::from(is_first)) as u32,
             now: self.fetch.caller.now,
         };
-        let local = |wanted| found.permit.read(&found.hosted.partition, wanted);
+        let local = |request| found.permit.read(&found.hosted.partition, request);
         Ok(match self.fetch.remote.read(read, local, out)? {
             (result, Some(remote)) => Read::Remote(result, remote),
             (result, None) => {
@@ -552,11 +552,11 @@ impl One<'_> {
     fn whole(&self, from: ReadFrom) -> PartitionRead {
         let left = self.fetch.max_bytes.saturating_sub(self.taken);
         PartitionRead {
-            offset: Offset(self.wanted.offset),
-            bytes_max: (self.wanted.max_bytes.max(0) as usize).min(left) as u32,
+            offset: Offset(self.parameters.offset),
+            bytes_max: (self.parameters.max_bytes.max(0) as usize).min(left) as u32,
             at_least_one: self.taken == 0,
-            current_leader_epoch: self.wanted.current_leader_epoch,
-            last_fetched_epoch: self.wanted.last_fetched_epoch,
+            current_leader_epoch: self.parameters.current_leader_epoch,
+            last_fetched_epoch: self.parameters.last_fetched_epoch,
             from,
         }
     }
@@ -568,23 +568,23 @@ impl One<'_> {
         out: &mut Outbox,
     ) -> Result<(ReadResult, NextRead), ReadRefused> {
         let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
-        let mut wanted = self.whole(ReadFrom::Replica);
+        let mut read = self.whole(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
         let throttles = &partitions.throttles;
         let partition = &hosted.partition;
         if partitions.is_slow(hosted) {
             // Recording a fetch takes the partition lock, which an append to a stalled disk may be holding.
-            (wanted.bytes_max, wanted.at_least_one) = (0, false);
-            return Ok((permit.read(partition, wanted)?, NextRead::Always));
+            (read.bytes_max, read.at_least_one) = (0, false);
+            return Ok((permit.read(partition, read)?, NextRead::Always));
         }
         let allowance = throttles.leader_allowance(hosted, note.follower, self.fetch.caller.now);
-        wanted.bytes_max = allowance.min(wanted.bytes_max as usize) as u32;
-        wanted.at_least_one &= allowance > 0;
+        read.bytes_max = allowance.min(read.bytes_max as usize) as u32;
+        read.at_least_one &= allowance > 0;
         let result = match self.look {
-            Look::Again => permit.read(partition, wanted)?,
+            Look::Again => permit.read(partition, read)?,
             Look::First => {
                 let (result, noted) =
-                    permit.read_for_replication(partition, wanted, note, self.fetch.caller.now)?;
+                    permit.read_for_replication(partition, read, note, self.fetch.caller.now)?;
                 if noted.high_watermark_moved {
                     self.waiting.high_watermark_moved(id, hosted, out);
                 }

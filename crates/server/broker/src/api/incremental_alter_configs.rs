@@ -51,20 +51,20 @@ impl Alteration for IncrementalAlterConfigsRequest {
 
     fn decide(
         &self,
-        asked: &AlterConfigsResource,
+        resource: &AlterConfigsResource,
         view: &View,
         from: ListenerKind,
     ) -> Option<Decided> {
-        let is_logger = asked.resource_type == ConfigResource::BROKER_LOGGER;
+        let is_logger = resource.resource_type == ConfigResource::BROKER_LOGGER;
         let checked = match from {
-            ListenerKind::Broker => check_altered_entries(asked),
+            ListenerKind::Broker => check_altered_entries(resource),
             // Controllers do not validate the entries here.
             ListenerKind::Controller => Ok(()),
         };
         match (checked, from) {
             (Err(refusal), _) => Some(Err(refusal)),
-            (Ok(()), _) if is_logger => Some(alter_loggers(view, asked, self.validate_only)),
-            (Ok(()), ListenerKind::Broker) => check_altered(view, asked).err().map(Err),
+            (Ok(()), _) if is_logger => Some(alter_loggers(view, resource, self.validate_only)),
+            (Ok(()), ListenerKind::Broker) => check_altered(view, resource).err().map(Err),
             (Ok(()), ListenerKind::Controller) => None,
         }
     }

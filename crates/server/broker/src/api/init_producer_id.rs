@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;
 
-use super::ways::asked;
+use super::ways::client_request;
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
@@ -43,7 +43,7 @@ pub(super) fn handle(
         }
         return Reply::Parked;
     }
-    let asked = asked(caller, request, Amends::default());
-    out.post(TxnEvent::Start(asked));
+    let request = client_request(caller, request, Amends::default());
+    out.post(TxnEvent::Start(request));
     Reply::Parked
 }

@@ -31,16 +31,16 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::DescribeConfigs, Resource::Cluster) {
         return caller.refuse(&request, code);
     }
-    let wanted: BTreeSet<i8> = match (caller.version(), request.resource_types.is_empty()) {
+    let requested: BTreeSet<i8> = match (caller.version(), request.resource_types.is_empty()) {
         (0, _) => [ConfigResource::CLIENT_METRICS].into(),
         (_, true) => SUPPORTED.into(),
         (_, false) => request.resource_types.iter().copied().collect(),
     };
-    if wanted.iter().any(|kind| !SUPPORTED.contains(kind)) {
+    if requested.iter().any(|kind| !SUPPORTED.contains(kind)) {
         return caller.refuse(&request, ErrorCode::UnsupportedVersion);
     }
     let image = broker.view.image();
-    let rows = wanted.into_iter().flat_map(|kind| {
+    let rows = requested.into_iter().flat_map(|kind| {
         names(&image, kind).into_iter().map(move |name| Row {
             resource_name: name,
             resource_type: kind,

@@ -211,20 +211,20 @@ fn look_up(
     partitions: &Partitions,
     caller: &Caller,
     topic: &Str,
-    wanted: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     by: LookedUpBy,
     out: &mut Outbox,
 ) -> Result<Found, ErrorCode> {
     caller.need_describe(topic)?;
-    let lookup = lookup(wanted.timestamp, caller.version())?;
-    let (_, hosted) = partitions.find_named(topic, wanted.partition_index)?;
-    let epoch = wanted.current_leader_epoch;
+    let lookup = lookup(requested.timestamp, caller.version())?;
+    let (_, hosted) = partitions.find_named(topic, requested.partition_index)?;
+    let epoch = requested.current_leader_epoch;
     // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
     let found = hosted.partition.look_up(lookup, by, epoch);
     match RemoteLookup::of(&hosted, lookup, by, epoch) {
         Some(search) => Ok(Found::Remote(search)),
         None => {
-            response_of(wanted.partition_index, found, caller, partitions, out).map(Found::Local)
+            response_of(requested.partition_index, found, caller, partitions, out).map(Found::Local)
         }
     }
 }

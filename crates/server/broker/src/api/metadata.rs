@@ -16,7 +16,7 @@ use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
 use super::create_topics::{Unheard, creation_right, make_for};
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
-use crate::events::caller::OPERATIONS_UNASKED;
+use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation;
 use crate::view::topics;
 
@@ -40,15 +40,15 @@ pub(super) fn handle(
         operations: request.include_topic_authorized_operations,
         creates: request.allow_auto_topic_creation && broker.view.settings.auto_create_topics,
     };
-    let wanted = match &request.topics {
+    let requested = match &request.topics {
         Some(topics) if caller.version() > 0 || !topics.is_empty() => Some(topics),
         _ => None,
     };
-    if let Some(refused) = wanted.and_then(|wanted| refuse_ids(caller, wanted)) {
+    if let Some(refused) = requested.and_then(|requested| refuse_ids(caller, requested)) {
         return refused;
     }
     let mut missing = Vec::new();
-    let topics = match wanted {
+    let topics = match requested {
         None => {
             let seen = image
                 .topics
@@ -56,14 +56,14 @@ pub(super) fn handle(
                 .filter(|topic| caller.may_describe(&topic.name));
             seen.map(|topic| view.topic(topic)).collect()
         }
-        Some(wanted) => {
+        Some(requested) => {
             let mut returned = BTreeSet::new();
             // Duplicates are dropped first, because each row lists all partitions of its topic.
-            let mut asked = BTreeSet::new();
-            let distinct = wanted
+            let mut seen = BTreeSet::new();
+            let distinct = requested
                 .iter()
-                .filter(|&topic| asked.insert(identity(&image, topic)));
-            let rows = distinct.map(|topic| view.wanted(topic));
+                .filter(|&topic| seen.insert(identity(&image, topic)));
+            let rows = distinct.map(|topic| view.requested_topic(topic));
             rows.filter(|row| returned.insert((row.name.clone(), row.topic_id)))
                 .inspect(|row| missing.extend(missing_name(row)))
                 .collect()
@@ -74,18 +74,18 @@ pub(super) fn handle(
     {
         make_for(&broker.view, caller, request, Arc::new(Unheard), out);
     }
-    let cluster_asked = request.include_cluster_authorized_operations;
+    let include_cluster_operations = request.include_cluster_authorized_operations;
     caller.respond(&MetadataResponse {
         brokers: view.brokers(),
         cluster_id: Some(broker.view.settings.cluster_id.to_owned().into()),
         controller_id: broker.view.any_alive_broker(&image),
         topics,
-        cluster_authorized_operations: match cluster_asked {
+        cluster_authorized_operations: match include_cluster_operations {
             true if caller.may(Operation::Describe, Resource::Cluster) => {
                 caller.operations(Resource::Cluster)
             }
             true => 0,
-            false => OPERATIONS_UNASKED,
+            false => AUTHORIZED_OPERATIONS_OMITTED,
         },
         ..MetadataResponse::default()
     })
@@ -105,9 +105,9 @@ fn missing_name(row: &MetadataResponseTopic) -> Option<Str> {
 
 /// Responses have topic ids since v10, but requests may use them only since v12. Earlier requests that do are rejected
 /// entirely.
-fn refuse_ids(caller: &Caller, wanted: &[MetadataRequestTopic]) -> Option<Reply> {
+fn refuse_ids(caller: &Caller, requested: &[MetadataRequestTopic]) -> Option<Reply> {
     let by_id = |topic: &MetadataRequestTopic| topic.name.is_none() || !topic.topic_id.is_zero();
-    if caller.version() >= 12 || !wanted.iter().any(by_id) {
+    if caller.version() >= 12 || !requested.iter().any(by_id) {
         return None;
     }
     let refused = |topic: &MetadataRequestTopic| MetadataResponseTopic {
@@ -117,7 +117,7 @@ fn refuse_ids(caller: &Caller, wanted: &[MetadataRequestTopic]) -> Option<Reply>
         ..MetadataResponseTopic::default()
     };
     Some(caller.respond(&MetadataResponse {
-        topics: wanted.iter().map(refused).collect(),
+        topics: requested.iter().map(refused).collect(),
         ..MetadataResponse::default()
     }))
 }
@@ -148,7 +148,7 @@ impl View<'_> {
         rows.collect()
     }
 
-    fn wanted(&self, topic: &MetadataRequestTopic) -> MetadataResponseTopic {
+    fn requested_topic(&self, topic: &MetadataRequestTopic) -> MetadataResponseTopic {
         let by_id = !topic.topic_id.is_zero();
         let found = match (&topic.name, by_id) {
             (_, true) => self.image.topics.get(topic.topic_id),
@@ -156,8 +156,8 @@ impl View<'_> {
             (None, false) => None,
         };
         // The name is ignored if an id is given. Reporting an unknown id requires no ACL.
-        let asked = topic.name.as_ref().filter(|_| !by_id);
-        let name = found.map(|found| &found.name).or(asked);
+        let requested_name = topic.name.as_ref().filter(|_| !by_id);
+        let name = found.map(|found| &found.name).or(requested_name);
         let right = name.map_or(Ok(()), |name| self.caller.need_describe(name));
         if let (Some(found), Ok(())) = (found, right) {
             return self.topic(found);
@@ -176,7 +176,7 @@ impl View<'_> {
             (ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException, Some(name)) => {
                 self.operations_on(name)
             }
-            _ => OPERATIONS_UNASKED,
+            _ => AUTHORIZED_OPERATIONS_OMITTED,
         };
         MetadataResponseTopic {
             error_code: code.code(),
@@ -210,7 +210,7 @@ impl View<'_> {
         if self.operations {
             self.caller.operations(Resource::Topic(topic))
         } else {
-            OPERATIONS_UNASKED
+            AUTHORIZED_OPERATIONS_OMITTED
         }
     }
 

@@ -105,14 +105,14 @@ use milena_connection::Incoming;
 use milena_protocol::{ApiKey, Message};
 
 use crate::broker::Broker;
-use crate::events::ask::Needs;
+use crate::events::controller_call::Needs;
 use crate::events::caller::{Amends, Caller, Operation, Resource};
 use crate::events::mailbox::Post;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 use ways::{
-    controller_ask, may_ask_for_tokens, refuse_some, refuse_some_by, refuse_some_of, to_controller,
+    controller_call, may_request_tokens, refuse_some, refuse_some_by, refuse_some_of, to_controller,
     to_coordinator, to_quorum, to_share_state, topic_right,
 };
 

@@ -46,10 +46,10 @@ pub(super) fn handle(
         let hidden: Vec<OffsetFetchResponseGroup> = hidden.collect();
         let whole = request.groups.iter().filter(|group| group.topics.is_none());
         let whole: BTreeSet<Str> = whole.map(|group| group.group_id.clone()).collect();
-        let asks_all = request.topics.is_none();
+        let requests_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
         amends.add(move |response: &mut OffsetFetchResponse| {
-            hide_topics(&view, &caller, response, asks_all, &whole);
+            hide_topics(&view, &caller, response, requests_all, &whole);
             response.groups.extend(hidden);
         });
     }
@@ -75,7 +75,7 @@ fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now
         }
     }
     if !told.is_empty() {
-        out.post(SurveyEvent::HistoryWanted);
+        out.post(SurveyEvent::HistoryRequested);
     }
 }
 
@@ -105,11 +105,11 @@ fn hide_topics(
     view: &View,
     caller: &Caller,
     response: &mut OffsetFetchResponse,
-    asks_all: bool,
+    requests_all: bool,
     whole: &BTreeSet<Str>,
 ) {
     macro_rules! hide {
-        ($topics:expr, $asks_all:expr, $id:expr) => {
+        ($topics:expr, $fetches_all:expr, $id:expr) => {
             $topics.retain_mut(|topic| {
                 let named = (&topic.name, $id(topic));
                 let Err(code) = topic_right(caller, view, Operation::Describe, named) else {
@@ -120,18 +120,18 @@ fn hide_topics(
                     (partition.committed_offset, partition.committed_leader_epoch) = (-1, -1);
                     partition.metadata = Some(Str::default());
                 }
-                !$asks_all
+                !$fetches_all
             })
         };
     }
-    hide!(response.topics, asks_all, |_: &OffsetFetchResponseTopic| {
+    hide!(response.topics, requests_all, |_: &OffsetFetchResponseTopic| {
         Uuid::ZERO
     });
     for group in &mut response.groups {
-        let asks_all = whole.contains(&group.group_id);
+        let requests_all = whole.contains(&group.group_id);
         hide!(
             group.topics,
-            asks_all,
+            requests_all,
             |topic: &OffsetFetchResponseTopics| topic.topic_id
         );
     }

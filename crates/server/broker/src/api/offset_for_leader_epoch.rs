@@ -22,15 +22,15 @@ pub(super) fn handle(
     _: &mut Outbox,
 ) -> Reply {
     let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|wanted| {
-            let found = end_of(&broker.partitions, caller, &topic.topic, wanted);
+        let partitions = topic.partitions.iter().map(|requested| {
+            let found = end_of(&broker.partitions, caller, &topic.topic, requested);
             let (code, epoch, end) = match found {
                 Ok((epoch, end)) => (ErrorCode::None, epoch, end),
                 Err(code) => (code, -1, -1),
             };
             EpochEndOffset {
                 error_code: code.code(),
-                partition: wanted.partition,
+                partition: requested.partition,
                 leader_epoch: epoch,
                 end_offset: end,
             }
@@ -50,15 +50,15 @@ fn end_of(
     partitions: &Partitions,
     caller: &Caller,
     topic: &Str,
-    wanted: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<(i32, i64), ErrorCode> {
     if !caller.may(Operation::ClusterAction, Resource::Cluster) {
         caller.need_describe(topic)?;
     }
-    let (_, hosted) = partitions.find_named(topic, wanted.partition)?;
-    let asked = Epoch(wanted.leader_epoch);
+    let (_, hosted) = partitions.find_named(topic, requested.partition)?;
+    let epoch = Epoch(requested.leader_epoch);
     let found = hosted
         .partition
-        .end_of_epoch(asked, wanted.current_leader_epoch)?;
+        .end_of_epoch(epoch, requested.current_leader_epoch)?;
     Ok(found.map_or((-1, -1), |(epoch, end)| (epoch.0, end.0)))
 }

@@ -50,7 +50,7 @@ pub(super) fn redirect(
 ) -> Amends {
     let mut amends = Amends::default();
     let mut moved = Vec::new();
-    let mut asked = OwnKeyResources::new();
+    let mut redirected = OwnKeyResources::new();
     let image = view.image();
     for resource in &mut request.resources {
         let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
@@ -84,22 +84,22 @@ pub(super) fn redirect(
             !resource.configs.is_empty()
         });
         let name = (resource.resource_type, resource.resource_name.clone());
-        asked.insert(name, has_more);
+        redirected.insert(name, has_more);
     }
-    if asked.is_empty() {
+    if redirected.is_empty() {
         return amends;
     }
     if !moved.is_empty() {
         moved.extend(of_deleted_topics(&image));
     }
-    let is_asked = |resource: &AlterConfigsResource| {
-        let asked = asked.get(&(resource.resource_type, resource.resource_name.clone()));
-        asked.is_none_or(|has_more| matches!(has_more, Ok(true)))
+    let is_forwarded = |resource: &AlterConfigsResource| {
+        let redirected = redirected.get(&(resource.resource_type, resource.resource_name.clone()));
+        redirected.is_none_or(|has_more| matches!(has_more, Ok(true)))
     };
-    request.resources.retain(is_asked);
+    request.resources.retain(is_forwarded);
     let is_added = add_to_all_brokers(request, moved);
     amends.add(move |response: &mut IncrementalAlterConfigsResponse| {
-        tell_owners(response, asked, is_added);
+        tell_owners(response, redirected, is_added);
     });
     amends
 }
@@ -233,7 +233,7 @@ fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
 /// Copies the result of the cluster-wide resource to the groups and topics.
 fn tell_owners(
     response: &mut IncrementalAlterConfigsResponse,
-    asked: OwnKeyResources,
+    redirected: OwnKeyResources,
     is_added: bool,
 ) {
     let all = response.responses.iter().position(|response| {
@@ -250,7 +250,7 @@ fn tell_owners(
             .entry((response.resource_type, response.resource_name.clone()))
             .or_insert(place);
     }
-    for (resource, has_more) in asked {
+    for (resource, has_more) in redirected {
         let already = places
             .get(&resource)
             .map(|&place| &mut response.responses[place]);

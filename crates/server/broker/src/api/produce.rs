@@ -286,7 +286,7 @@ impl<'a> Produce<'a> {
             }),
         };
         self.broker.waiting.hold(self.caller.to.connection);
-        out.post(TxnEvent::Ask(Box::new(verification)));
+        out.post(TxnEvent::Verify(Box::new(verification)));
         Reply::Held
     }
 
@@ -429,8 +429,8 @@ impl<'a> Produce<'a> {
         match hosted.partition.begin_verification(id, epoch)? {
             Verification::NotNeeded => Ok(Voucher::Known(TransactionCheck::AlreadyOpen)),
             // With acks=0 a rejection could not be reported. No real client does this.
-            Verification::Ask(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
-            Verification::Ask(guard) => Ok(Voucher::Coordinator(guard)),
+            Verification::Required(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
+            Verification::Required(guard) => Ok(Voucher::Coordinator(guard)),
         }
     }
 

@@ -22,7 +22,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let right = caller.need(Operation::Describe, Resource::Group(group));
-    let mut asked = Vec::new();
+    let mut requested = Vec::new();
     let topics = request.topics.iter().enumerate().map(|(place, topic)| {
         let id = right
             .and_then(|()| caller.need_describe(&topic.name))
@@ -33,7 +33,7 @@ pub(super) fn handle(
         let partitions = topic.partition_indexes.iter().enumerate();
         let partitions = partitions.map(|(index, partition)| {
             if let Ok(id) = id {
-                asked.push(((place, index), TopicIdPartition::new(id, *partition)));
+                requested.push(((place, index), TopicIdPartition::new(id, *partition)));
             }
             PartitionResponse {
                 partition_index: *partition,
@@ -50,14 +50,14 @@ pub(super) fn handle(
         topics: topics.collect(),
         ..DescribeProducersResponse::default()
     };
-    if asked.is_empty() {
+    if requested.is_empty() {
         return caller.respond(&response);
     }
     let gather = Arc::new(Gather {
         to: caller.to,
-        open: Mutex::new((asked.len(), response)),
+        open: Mutex::new((requested.len(), response)),
     });
-    for (place, id) in asked {
+    for (place, id) in requested {
         let gather = gather.clone();
         let then = Box::new(move |told, out: &mut Outbox| gather.told(place, told, out));
         broker.shares.backlog(group, id, then, caller.now, out);

@@ -95,13 +95,13 @@ pub(super) fn handle(
 }
 
 fn wants_records(request: &ShareFetchRequest) -> bool {
-    let wanted = [
+    let limits = [
         request.max_bytes,
         request.min_bytes,
         request.max_records,
         request.max_wait_ms,
     ];
-    wanted.iter().any(|number| *number != 0)
+    limits.iter().any(|number| *number != 0)
 }
 
 fn wait(request: &ShareFetchRequest) -> Duration {
@@ -140,7 +140,7 @@ struct Fetch {
     member: Member,
     partitions: Vec<TopicIdPartition>,
     refused: PartitionErrors,
-    wanted: ShareFetchParameters,
+    parameters: ShareFetchParameters,
     /// The member's quota, if it has one.
     share: Option<Share>,
     /// Whether this request closes the session.
@@ -163,7 +163,7 @@ impl Fetch {
         let max_bytes = (request.max_bytes.max(0) as usize)
             .min(broker.view.settings.fetch_bytes_max)
             .min(all_windows.unwrap_or(usize::MAX));
-        let wanted = ShareFetchParameters {
+        let parameters = ShareFetchParameters {
             caller: caller.for_parking(),
             member: member.id.clone(),
             connection: caller.to.connection,
@@ -181,7 +181,7 @@ impl Fetch {
             member,
             partitions,
             refused,
-            wanted,
+            parameters,
             share,
             is_last: request.share_session_epoch == FINAL_EPOCH,
         }
@@ -195,7 +195,7 @@ impl Fetch {
             member,
             partitions,
             refused,
-            wanted,
+            parameters,
             share,
             is_last,
         } = self;
@@ -205,8 +205,8 @@ impl Fetch {
         let shares = broker.shares.clone();
         let connection = to.connection;
         // The client may have disconnected while its acknowledgements were being stored.
-        let is_idle = wanted.records_max <= 0
-            || wanted.max_bytes == 0
+        let is_idle = parameters.records_max <= 0
+            || parameters.max_bytes == 0
             || partitions.is_empty()
             || !shares.sessions.is_there(&member, connection);
         let quotas = &broker.view.quotas;
@@ -237,7 +237,7 @@ impl Fetch {
             home.take_back_if_gone(&member, connection, &found, now, out);
             respond.send(found, now, out);
         });
-        shares.fetch(&group, &partitions, wanted, respond, now, out);
+        shares.fetch(&group, &partitions, parameters, respond, now, out);
     }
 }
 

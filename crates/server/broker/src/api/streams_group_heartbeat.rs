@@ -16,7 +16,7 @@ use super::kept_back::say_if_kept_back;
 use super::{
     Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
 };
-use crate::events::ask::Then;
+use crate::events::controller_call::Then;
 use crate::view::auto_create::creation_of;
 use crate::view::{View, topics};
 
@@ -51,9 +51,9 @@ pub(super) fn handle(
     }
     say_if_kept_back(broker, &SAID, "a streams group", &request.group_id);
     let mut amends = Amends::default();
-    let (view, asking) = (broker.view.clone(), caller.clone());
+    let (view, client) = (broker.view.clone(), caller.clone());
     amends.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {
-        make_missing(&view, &asking, heartbeat, out);
+        make_missing(&view, &client, heartbeat, out);
     });
     to_coordinator(Post::Groups, caller, request, amends, out)
 }

@@ -8,7 +8,7 @@ use milena_base::{ErrorCode, TopicIdPartition, TopicPartition};
 use milena_protocol::{Refuse, TxnOffsetCommitRequest};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
-use super::ways::asked;
+use super::ways::client_request;
 use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use super::{refuse_some, topic_right};
 use crate::events::caller::ClientRequest;
@@ -59,18 +59,18 @@ pub(super) fn handle(
         request.producer_id,
         request.producer_epoch,
     );
-    let asked = asked(caller, request, amends);
+    let commit = client_request(caller, request, amends);
     match verification {
-        Ok(Verification::Ask(guard)) => out.post(TxnEvent::Ask(Box::new(VerificationRequest {
+        Ok(Verification::Required(guard)) => out.post(TxnEvent::Verify(Box::new(VerificationRequest {
             transactional_id,
             producer_id,
             producer_epoch,
             partitions: vec![TopicPartition::new(topics::CONSUMER_OFFSETS, index)],
             support,
-            held: Box::new(HeldCommit { asked, guard }),
+            held: Box::new(HeldCommit { commit, guard }),
         }))),
         Ok(Verification::NotNeeded) | Err(_) => out.post(GroupsEvent::TxnOffsetCommit {
-            asked,
+            commit,
             txn_check: if verifies {
                 TransactionCheck::AlreadyOpen
             } else {
@@ -98,24 +98,24 @@ fn begin(
 /// A commit that waits for the coordinator of its transaction.
 #[derive(Debug)]
 struct HeldCommit {
-    asked: Box<ClientRequest<TxnOffsetCommitRequest>>,
+    commit: Box<ClientRequest<TxnOffsetCommitRequest>>,
     guard: VerificationGuard,
 }
 
 impl AwaitsVerification for HeldCommit {
     fn go_on(self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
-        let HeldCommit { asked, guard } = *self;
+        let HeldCommit { commit, guard } = *self;
         let error = match verdicts.into_values().find(|error| !error.is_none()) {
             None => {
                 let txn_check = TransactionCheck::Verified(guard);
-                return out.post(GroupsEvent::TxnOffsetCommit { asked, txn_check });
+                return out.post(GroupsEvent::TxnOffsetCommit { commit, txn_check });
             }
             // Older clients do not retry NETWORK_EXCEPTION.
             Some(ErrorCode::NetworkException) => ErrorCode::CoordinatorLoadInProgress,
             Some(error) => error,
         };
-        let mut response = asked.request.refusal(error);
-        asked.amends.apply(&mut response, out);
-        out.reply(asked.caller.to, &response);
+        let mut response = commit.request.refusal(error);
+        commit.amends.apply(&mut response, out);
+        out.reply(commit.caller.to, &response);
     }
 }

@@ -12,7 +12,7 @@ use milena_share::ShareShard;
 
 use super::is_quick;
 use crate::broker::Broker;
-use crate::events::ask::{Ask, Client, Needs, QuorumRequest};
+use crate::events::controller_call::{ControllerCall, Client, Needs, QuorumRequest};
 use crate::events::caller::{Amends, Caller, ClientRequest, Operation, Resource};
 use crate::events::coordinators::{CoordinatorEvent, Kind};
 use crate::events::mailbox::Post;
@@ -21,7 +21,7 @@ use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 /// Wraps a client request for a mailbox.
-pub(super) fn asked<R>(caller: &Caller, request: R, amends: Amends) -> Box<ClientRequest<R>> {
+pub(super) fn client_request<R>(caller: &Caller, request: R, amends: Amends) -> Box<ClientRequest<R>> {
     Box::new(ClientRequest {
         caller: caller.clone(),
         request,
@@ -38,7 +38,7 @@ pub(super) fn to_coordinator<K: Kind>(
     amends: Amends,
     out: &mut Outbox,
 ) -> Reply {
-    let request = CoordinatorEvent::Request(asked(caller, request, amends));
+    let request = CoordinatorEvent::Request(client_request(caller, request, amends));
     out.posts.push(mailbox(request));
     Reply::Parked
 }
@@ -63,25 +63,25 @@ pub(super) fn to_controller(
     needs: Needs,
     out: &mut Outbox,
 ) -> Reply {
-    let ask = controller_ask(
+    let call = controller_call(
         &broker.view,
         caller,
         request,
         Some(needs),
         Amends::default(),
     );
-    out.posts.push(broker.view.route(ask));
+    out.posts.push(broker.view.route(call));
     Reply::Parked
 }
 
 /// Builds a controller request for a client. `needs` lists the permissions that the final node must check.
-pub(super) fn controller_ask(
+pub(super) fn controller_call(
     view: &View,
     caller: &Caller,
     request: impl Into<ControllerRequest>,
     needs: Option<Needs>,
     amends: Amends,
-) -> Box<Ask> {
+) -> Box<ControllerCall> {
     let context = RequestContext {
         version: caller.version(),
         principal: caller.principal().to_owned(),
@@ -90,8 +90,8 @@ pub(super) fn controller_ask(
         own: false,
         earlier_hung_up: false,
     };
-    let wanted = QuorumRequest::Controller(Box::new(request.into()), context);
-    ask(view, caller, wanted, needs, amends)
+    let request = QuorumRequest::Controller(Box::new(request.into()), context);
+    new_call(view, caller, request, needs, amends)
 }
 
 /// Routes a request to the local quorum replica or to the quorum leader.
@@ -102,22 +102,22 @@ pub(super) fn to_quorum(
     needs: Operation,
     out: &mut Outbox,
 ) -> Reply {
-    let (wanted, needs) = (QuorumRequest::Quorum(request), Needs::Cluster(needs));
-    let ask = ask(&broker.view, caller, wanted, Some(needs), Amends::default());
-    out.posts.push(broker.view.route(ask));
+    let (request, needs) = (QuorumRequest::Quorum(request), Needs::Cluster(needs));
+    let call = new_call(&broker.view, caller, request, Some(needs), Amends::default());
+    out.posts.push(broker.view.route(call));
     Reply::Parked
 }
 
 /// A request received on a controller listener is handled locally and never forwarded.
-fn ask(
+fn new_call(
     view: &View,
     caller: &Caller,
-    wanted: QuorumRequest,
+    request: QuorumRequest,
     needs: Option<Needs>,
     amends: Amends,
-) -> Box<Ask> {
-    Box::new(Ask {
-        wanted,
+) -> Box<ControllerCall> {
+    Box::new(ControllerCall {
+        request,
         client: Some(Client {
             caller: caller.clone(),
             needs,
@@ -135,7 +135,7 @@ fn comes_by_broker(view: &View, caller: &Caller) -> bool {
 
 /// Clients that are unauthenticated, or that authenticated with a delegation token, may not request tokens. For a
 /// forwarded request, the broker has already checked this.
-pub(super) fn may_ask_for_tokens(view: &View, caller: &Caller) -> bool {
+pub(super) fn may_request_tokens(view: &View, caller: &Caller) -> bool {
     let protocol = view.settings.listeners[caller.listener].security_protocol;
     let is_vouched_for = protocol != SecurityProtocol::Plaintext.id()
         && (protocol != SecurityProtocol::Ssl.id() || *caller.principal != Principal::ANONYMOUS);
@@ -162,25 +162,25 @@ pub(super) fn topic_right(
     })
 }
 
-/// Removes the entries that `right` denies from a request, and adds their errors to the response. `asked` and
+/// Removes the entries that `right` denies from a request, and adds their errors to the response. `entries` and
 /// `results` select the lists in the request and the response.
 pub(super) fn refuse_some<Q: Refuse, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
-    asked: fn(&mut Q) -> &mut Vec<I>,
+    entries: fn(&mut Q) -> &mut Vec<I>,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
     amends: &mut Amends,
 ) {
     let refusal = |request: Q, code| request.refusal(code);
-    refuse_some_by(caller, request, asked, results, refusal, right, amends);
+    refuse_some_by(caller, request, entries, results, refusal, right, amends);
 }
 
 /// Like `refuse_some`, for requests that the controller handles.
 pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
-    asked: fn(&mut Q) -> &mut Vec<I>,
+    entries: fn(&mut Q) -> &mut Vec<I>,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
     amends: &mut Amends,
@@ -192,14 +192,14 @@ pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
         let refused = request.into().refused(code, caller.version());
         Q::Response::try_from(refused).unwrap_or_default()
     };
-    refuse_some_by(caller, request, asked, results, refusal, right, amends);
+    refuse_some_by(caller, request, entries, results, refusal, right, amends);
 }
 
 /// Like `refuse_some`, with an API-specific error response.
 pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
-    asked: fn(&mut Q) -> &mut Vec<I>,
+    entries: fn(&mut Q) -> &mut Vec<I>,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     refusal: impl Fn(Q, ErrorCode) -> Q::Response,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
@@ -209,12 +209,12 @@ pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
         return;
     }
     let mut refused = Vec::new();
-    for item in std::mem::take(asked(request)) {
+    for item in std::mem::take(entries(request)) {
         match right(&item) {
-            Ok(()) => asked(request).push(item),
+            Ok(()) => entries(request).push(item),
             Err(code) => {
                 let mut alone = Q::default();
-                asked(&mut alone).push(item);
+                entries(&mut alone).push(item);
                 refused.append(results(&mut refusal(alone, code)));
             }
         }

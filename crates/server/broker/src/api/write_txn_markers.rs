@@ -13,7 +13,7 @@ use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::coordinators::markers::WriteMarker;
-use crate::events::coordinators::{Deferred, MarkerAsker};
+use crate::events::coordinators::{Deferred, MarkerCallback};
 use crate::events::reply::ReplyTo;
 
 pub(super) const API: Api = Api {
@@ -43,7 +43,7 @@ pub(super) fn handle(
         let marker = marker(entry);
         for topic in &entry.topics {
             for &partition in &topic.partition_indexes {
-                let asker = Box::new(Place {
+                let requester = Box::new(Place {
                     gather: gather.clone(),
                     marker: index,
                     topic: topic.name.clone(),
@@ -53,7 +53,7 @@ pub(super) fn handle(
                     broker: broker.clone(),
                     partition: TopicPartition::new(topic.name.as_str(), partition),
                     marker,
-                    asker,
+                    requester,
                 });
                 append.carry_out(caller.now, out);
             }
@@ -83,7 +83,7 @@ struct Place {
     partition: i32,
 }
 
-impl MarkerAsker for Place {
+impl MarkerCallback for Place {
     fn told(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
         self.gather.put(self.marker, topic, partition, error, out);

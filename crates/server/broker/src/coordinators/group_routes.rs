@@ -39,7 +39,7 @@ impl OffsetsPartitions {
             Event::Log(event) => owner_of(event.shard(), count),
             Event::Stop => return broadcast(count, to, || Event::Stop),
             Event::Own(event) => match event {
-                GroupsEvent::TxnOffsetCommit { asked, .. } => of_group(&asked.request.group_id),
+                GroupsEvent::TxnOffsetCommit { commit, .. } => of_group(&commit.request.group_id),
                 GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
                 GroupsEvent::ShareStateResult { gather, .. } => shard_of_tag(*gather, count),
                 GroupsEvent::EndOffsetResult(response) => shard_of_tag(response.tag, count),

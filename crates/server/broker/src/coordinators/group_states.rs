@@ -19,10 +19,10 @@ use milena_share::SharePartition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, ShareStateResult};
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
-use crate::events::share_state::ask_state;
+use crate::events::share_state::request_state;
 
 /// How long to retry finding a coordinator while a client waits.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,7 +36,7 @@ type Result<T> = std::result::Result<T, ErrorCode>;
 /// The results collected so far for one request of a group.
 struct Gather {
     shard: i32,
-    asked: StateTaskId,
+    task_id: StateTaskId,
     missing: usize,
     results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>>>,
 }
@@ -64,25 +64,25 @@ impl GroupStates {
 
     pub(crate) fn begin(&mut self, task: StateTask, now: Now, out: &mut Outbox) {
         let gather = self.tags.take();
-        for (partition, wish) in &task.partitions {
+        for (partition, operation) in &task.partitions {
             let of = SharePartition::new(&task.group, partition.topic_id, partition.partition);
-            self.ask(gather, *partition, of, *wish, now, out);
+            self.send_request(gather, *partition, of, *operation, now, out);
         }
-        let wanted = Gather {
+        let collector = Gather {
             shard: task.shard,
-            asked: task.asked,
+            task_id: task.id,
             missing: task.partitions.len(),
             results: BTreeMap::new(),
         };
-        self.gathers.insert(gather, wanted);
+        self.gathers.insert(gather, collector);
     }
 
-    fn ask(
+    fn send_request(
         &self,
         gather: u64,
         partition: TopicIdPartition,
         of: SharePartition,
-        wish: StateOperation,
+        operation: StateOperation,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -94,12 +94,12 @@ impl GroupStates {
                 said,
             });
         };
-        match wish {
+        match operation {
             StateOperation::Initialize {
                 state_epoch,
                 start_offset,
             } => {
-                let asked = initialize::PartitionData {
+                let data = initialize::PartitionData {
                     partition: of.partition,
                     state_epoch,
                     start_offset,
@@ -108,19 +108,19 @@ impl GroupStates {
                 let then = move |told: Result<_>, out: &mut Outbox| {
                     said(told.map(|_| ShareStateResult::Done), out);
                 };
-                ask_state::<InitializeShareGroupStateRequest>(of, asked, until, then, out);
+                request_state::<InitializeShareGroupStateRequest>(of, data, until, then, out);
             }
             StateOperation::Delete => {
-                let asked = delete::PartitionData {
+                let data = delete::PartitionData {
                     partition: of.partition,
                 };
                 let then = move |told: Result<_>, out: &mut Outbox| {
                     said(told.map(|_| ShareStateResult::Done), out);
                 };
-                ask_state::<DeleteShareGroupStateRequest>(of, asked, until, then, out);
+                request_state::<DeleteShareGroupStateRequest>(of, data, until, then, out);
             }
             StateOperation::Look => {
-                let asked = look::PartitionData {
+                let data = look::PartitionData {
                     partition: of.partition,
                     leader_epoch: -1,
                 };
@@ -130,7 +130,7 @@ impl GroupStates {
                         out,
                     );
                 };
-                ask_state::<ReadShareGroupStateSummaryRequest>(of, asked, until, then, out);
+                request_state::<ReadShareGroupStateSummaryRequest>(of, data, until, then, out);
             }
         }
     }
@@ -153,8 +153,8 @@ impl GroupStates {
                     None => Ok(Some(looked(&summary, None))),
                     Some(Ok(end)) => Ok(Some(looked(&summary, Some(end)))),
                     Some(Err(leader)) => {
-                        let asked = (gather, partition, *summary);
-                        return self.ask_end(leader, asked, now, out);
+                        let lookup = (gather, partition, *summary);
+                        return self.request_end_offset(leader, lookup, now, out);
                     }
                 }
             }
@@ -173,14 +173,14 @@ impl GroupStates {
         Some(Ok(hosted.partition.high_watermark()))
     }
 
-    fn ask_end(
+    fn request_end_offset(
         &mut self,
         leader: BrokerId,
-        asked: (u64, TopicIdPartition, Summary),
+        lookup: (u64, TopicIdPartition, Summary),
         now: Now,
         out: &mut Outbox,
     ) -> Option<(i32, StateTaskResults)> {
-        let (gather, partition, _) = asked;
+        let (gather, partition, _) = lookup;
         let Some(name) = self.broker.view.topic_name(partition.topic_id) else {
             return self.gathered(gather, partition, Err(ErrorCode::UnknownTopicOrPartition));
         };
@@ -197,10 +197,10 @@ impl GroupStates {
             ..Default::default()
         };
         let (tag, to) = (self.tags.take(), PeerAddress::Broker(leader));
-        self.ends.insert(tag, asked);
+        self.ends.insert(tag, lookup);
         let deadline = now.mono + END_PATIENCE;
-        let (lane, asker) = (Lane::ShareState, Asker::SHARE_ENDS);
-        out.call(PeerCall::new(to, lane, request, deadline, asker, tag));
+        let (lane, requester) = (Lane::ShareState, Requester::SHARE_ENDS);
+        out.call(PeerCall::new(to, lane, request, deadline, requester, tag));
         None
     }
 
@@ -239,7 +239,7 @@ impl GroupStates {
         }
         let gather = self.gathers.remove(&number)?;
         let told = StateTaskResults {
-            asked: gather.asked,
+            task_id: gather.task_id,
             results: gather.results,
         };
         Some((gather.shard, told))

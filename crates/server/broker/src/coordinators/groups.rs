@@ -18,11 +18,11 @@ use milena_records::Codec;
 use milena_replica::TransactionCheck;
 
 use crate::broker::Broker;
-use crate::coordinators::asked;
+use crate::coordinators::client_requests;
 use crate::coordinators::group_routes::OffsetsPartitions;
 use crate::coordinators::group_states::GroupStates;
 use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
-use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsAsker, GroupsEvent, GroupsKind};
+use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsRequester, GroupsEvent, GroupsKind};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
 use crate::events::survey::{SeenGroups, SurveyEvent};
@@ -258,23 +258,23 @@ impl Duties for GroupDuties {
         out: &mut Outbox,
     ) {
         match event {
-            GroupsEvent::TxnOffsetCommit { asked, txn_check } => {
-                let (to, request) = (asked.caller.to, &asked.request);
+            GroupsEvent::TxnOffsetCommit { commit, txn_check } => {
+                let (to, request) = (commit.caller.to, &commit.request);
                 let producer = (dispatcher.shard_of(&request.group_id), request.producer_id);
                 if owner_of(producer.0, self.owner.count) != self.owner.index {
                     // It was routed before the number of partitions was known. A handoff would lose its verification.
-                    return out.post(GroupsEvent::TxnOffsetCommit { asked, txn_check });
+                    return out.post(GroupsEvent::TxnOffsetCommit { commit, txn_check });
                 }
                 self.txn_check.insert(producer, (to, txn_check));
-                let to = |amends| RespondTo::Other(GroupsAsker::Producer(to, amends, producer));
-                asked::ask::<GroupsKind, _>(*asked, to, dispatcher, now);
+                let to = |amends| RespondTo::Other(GroupsRequester::Producer(to, amends, producer));
+                client_requests::dispatch_request::<GroupsKind, _>(*commit, to, dispatcher, now);
             }
             GroupsEvent::EndTransaction {
                 shard,
                 marker,
-                asker,
+                requester,
             } => {
-                let to = RespondTo::Other(GroupsAsker::Marker(asker));
+                let to = RespondTo::Other(GroupsRequester::Marker(requester));
                 dispatcher.end_transaction(to, shard, marker, now);
             }
             GroupsEvent::TopicDeleted { id, name } => {
@@ -320,19 +320,19 @@ impl Duties for GroupDuties {
         }
     }
 
-    fn on_response(&mut self, to: GroupsAsker, response: Box<dyn Response>, _: Now, out: &mut Outbox) {
+    fn on_response(&mut self, to: GroupsRequester, response: Box<dyn Response>, _: Now, out: &mut Outbox) {
         match to {
-            GroupsAsker::Producer(to, amends, producer) => {
+            GroupsRequester::Producer(to, amends, producer) => {
                 let is_its = |(of, _): &(ReplyTo, TransactionCheck)| *of == to;
                 if self.txn_check.get(&producer).is_some_and(is_its) {
                     self.txn_check.remove(&producer);
                 }
                 coordinators::respond(to, amends, response, out);
             }
-            GroupsAsker::Marker(_) => {
+            GroupsRequester::Marker(_) => {
                 unreachable!("a marker's only response is that it was written")
             }
-            GroupsAsker::Survey => {
+            GroupsRequester::Survey => {
                 let response: Box<dyn Any> = response;
                 out.posts.extend(
                     response
@@ -353,9 +353,9 @@ impl Duties for GroupDuties {
     ) {
         match effect {
             Effect::TransactionEnded {
-                to: RespondTo::Other(GroupsAsker::Marker(asker)),
+                to: RespondTo::Other(GroupsRequester::Marker(requester)),
                 error,
-            } => asker.told(as_leader(error), out),
+            } => requester.told(as_leader(error), out),
             Effect::Task(task) => self.states.begin(task, now, out),
             _ => {}
         }
@@ -418,7 +418,7 @@ fn report(
     if !groups.is_empty() {
         let context = RequestContext::own(1);
         let request = DescribeShareGroupOffsetsRequest { groups };
-        request.ask(dispatcher, RespondTo::Other(GroupsAsker::Survey), context, now);
+        request.dispatch(dispatcher, RespondTo::Other(GroupsRequester::Survey), context, now);
     }
 }
 

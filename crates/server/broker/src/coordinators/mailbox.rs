@@ -15,7 +15,7 @@ use crate::events::mailbox::{Mailbox, Post};
 use crate::events::reply::Outbox;
 
 pub(crate) type EffectOf<K> =
-    Effect<<<K as Kind>::Shard as Shard>::Task, RespondTo<<K as Kind>::Asker>>;
+    Effect<<<K as Kind>::Shard as Shard>::Task, RespondTo<<K as Kind>::Requester>>;
 
 /// The behavior specific to one kind of coordinator.
 pub trait Duties: Sized {
@@ -37,7 +37,7 @@ pub trait Duties: Sized {
     /// Handles a response to an internal request.
     fn on_response(
         &mut self,
-        to: <Self::Kind as Kind>::Asker,
+        to: <Self::Kind as Kind>::Requester,
         response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
@@ -147,14 +147,14 @@ impl<D: Duties> Coordinator<D> {
                 }
                 Effect::Respond { to, response } => match to {
                     RespondTo::Client(to, amends) => coordinators::respond(to, amends, response, out),
-                    RespondTo::Other(asker) => duties.on_response(asker, response, now, out),
+                    RespondTo::Other(requester) => duties.on_response(requester, response, now, out),
                 },
                 Effect::LargeResponse { to, response } => match to {
                     RespondTo::Client(to, amends) => {
                         let large = Large { to, amends, response };
                         out.posts.push(Post::Large(Box::new(large)));
                     }
-                    RespondTo::Other(asker) => duties.on_response(asker, response.make(), now, out),
+                    RespondTo::Other(requester) => duties.on_response(requester, response.make(), now, out),
                 },
                 other => duties.carry_out(other, dispatcher, now, out),
             }
@@ -207,7 +207,7 @@ impl<D: Duties> Mailbox for Coordinator<D> {
     fn step(&mut self, event: Self::Event, now: Now, out: &mut Outbox) {
         self.duties.stepping(&mut self.dispatcher);
         match event {
-            CoordinatorEvent::Request(request) => request.ask(&mut self.dispatcher, now),
+            CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.log_event(event, now, out),
             CoordinatorEvent::Own(event) => self.duties.told(event, &mut self.dispatcher, now, out),
             CoordinatorEvent::Stop => self.stopped = true,

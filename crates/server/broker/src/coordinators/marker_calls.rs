@@ -8,7 +8,7 @@ use milena_coordinator::Marker;
 use milena_protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use milena_protocol::{Str, WriteTxnMarkersRequest};
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 
 /// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(35);
 /// The in-flight requests, each with its task and partitions.
 #[derive(Default)]
 pub(crate) struct MarkerCalls {
-    asked: BTreeMap<u64, (u64, Vec<TopicPartition>)>,
+    in_flight: BTreeMap<u64, (u64, Vec<TopicPartition>)>,
     tag: u64,
 }
 
@@ -34,15 +34,15 @@ impl MarkerCalls {
     ) {
         let request = markers_request(marker, &partitions);
         self.tag += 1;
-        self.asked.insert(self.tag, (task, partitions));
+        self.in_flight.insert(self.tag, (task, partitions));
         let (to, lane) = (PeerAddress::Broker(leader), Lane::Markers);
-        let (deadline, asker) = (now + TIMEOUT, Asker::MARKERS);
-        out.call(PeerCall::new(to, lane, request, deadline, asker, self.tag));
+        let (deadline, requester) = (now + TIMEOUT, Requester::MARKERS);
+        out.call(PeerCall::new(to, lane, request, deadline, requester, self.tag));
     }
 
     /// The result of each partition, with its task.
     pub(crate) fn on_response(&mut self, peer_response: PeerResponse) -> Vec<(u64, TopicPartition, ErrorCode)> {
-        let Some((task, partitions)) = self.asked.remove(&peer_response.tag) else {
+        let Some((task, partitions)) = self.in_flight.remove(&peer_response.tag) else {
             return Vec::new();
         };
         let told = told_of_markers(peer_response);

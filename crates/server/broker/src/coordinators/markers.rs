@@ -9,7 +9,7 @@ use milena_log::AppendOrigin;
 use milena_replica::{Appended, TransactionCheck};
 
 use crate::broker::Broker;
-use crate::events::coordinators::{Deferred, GroupsEvent, MarkerAsker, TxnEvent};
+use crate::events::coordinators::{Deferred, GroupsEvent, MarkerCallback, TxnEvent};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::view::topics;
@@ -23,7 +23,7 @@ pub(crate) struct WriteMarker {
     pub broker: Broker,
     pub partition: TopicPartition,
     pub marker: Marker,
-    pub asker: Box<dyn MarkerAsker>,
+    pub requester: Box<dyn MarkerCallback>,
 }
 
 impl fmt::Debug for WriteMarker {
@@ -44,10 +44,10 @@ impl Deferred for WriteMarker {
             broker,
             partition: TopicPartition { topic, partition },
             marker,
-            asker,
+            requester,
         } = *self;
         let Ok((id, hosted)) = broker.partitions.find_named(&topic, partition) else {
-            return asker.told(ErrorCode::UnknownTopicOrPartition, out);
+            return requester.told(ErrorCode::UnknownTopicOrPartition, out);
         };
         if topic == topics::CONSUMER_OFFSETS {
             // The group coordinator writes the markers in its log itself, because its pending offsets must follow the
@@ -55,20 +55,20 @@ impl Deferred for WriteMarker {
             return out.post(GroupsEvent::EndTransaction {
                 shard: partition,
                 marker,
-                asker,
+                requester,
             });
         }
         match append_marker(&broker, &hosted, &marker, now, out) {
-            Err(error) => asker.told(error, out),
+            Err(error) => requester.told(error, out),
             Ok(appended) if hosted.partition.is_committed(&appended) => {
-                asker.told(ErrorCode::None, out);
+                requester.told(ErrorCode::None, out);
             }
             Ok(appended) => {
                 let parked = ParkedMarker {
                     partition: id,
                     epoch: appended.leader_epoch,
                     until: appended.end,
-                    asker,
+                    requester,
                 };
                 let causes = vec![Cause::Partition(id)];
                 let deadline = now.mono + REPLICATION_TIMEOUT;
@@ -85,7 +85,7 @@ pub(crate) struct MarkerTask {
     pub partition: TopicPartition,
 }
 
-impl MarkerAsker for MarkerTask {
+impl MarkerCallback for MarkerTask {
     fn told(&self, error: ErrorCode, out: &mut Outbox) {
         out.post(TxnEvent::MarkerResult {
             task: self.task,
@@ -100,7 +100,7 @@ struct ParkedMarker {
     partition: TopicIdPartition,
     epoch: Epoch,
     until: Offset,
-    asker: Box<dyn MarkerAsker>,
+    requester: Box<dyn MarkerCallback>,
 }
 
 impl Parked for ParkedMarker {
@@ -117,7 +117,7 @@ impl Parked for ParkedMarker {
             None => return,
         };
         if place.leave() {
-            self.asker.told(error, out);
+            self.requester.told(error, out);
         }
     }
 }

@@ -2,7 +2,7 @@
 //! coordinator state.
 
 pub(crate) mod appends;
-pub(crate) mod asked;
+pub(crate) mod client_requests;
 pub(crate) mod coordinator_log;
 mod group_routes;
 pub(crate) mod group_states;

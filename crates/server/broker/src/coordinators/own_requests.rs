@@ -47,7 +47,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
     }
 
     /// Sends a request to the local or remote coordinator. Retriable errors are retried until `until`.
-    pub(crate) fn ask(
+    pub(crate) fn send(
         &mut self,
         own: Box<Q>,
         until: Instant,
@@ -60,11 +60,11 @@ impl<Q: OwnRequest> OwnRequests<Q> {
             self.tag += 1;
             self.sent.insert(self.tag, (own, until));
             let (to, deadline) = (PeerAddress::Broker(other), now.mono + TIMEOUT);
-            let call = PeerCall::new(to, Q::LANE, request, deadline, Q::ASKER, self.tag);
+            let call = PeerCall::new(to, Q::LANE, request, deadline, Q::REQUESTER, self.tag);
             return out.call(call);
         }
         let context = RequestContext::own(Q::VERSION);
-        request.ask(dispatcher, RespondTo::Other((own, until)), context, now);
+        request.dispatch(dispatcher, RespondTo::Other((own, until)), context, now);
     }
 
     /// The coordinator of an id, if it is another broker.
@@ -79,7 +79,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
     /// Handles a response from the local coordinator.
     pub(crate) fn on_local_response(
         &mut self,
-        asked: (Box<Q>, Instant),
+        pending: (Box<Q>, Instant),
         response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
@@ -88,15 +88,15 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         let response = response
             .downcast()
             .expect("the response type matches the request");
-        self.on_response(asked, Ok(*response), now, out);
+        self.on_response(pending, Ok(*response), now, out);
     }
 
     /// Handles a response from another broker, or the failure to get one.
     pub(crate) fn on_remote_response(&mut self, response: PeerResponse, now: Now, out: &mut Outbox) {
-        if let Some(asked) = self.sent.remove(&response.tag) {
+        if let Some(pending) = self.sent.remove(&response.tag) {
             let response = response.decode::<Q::Request>();
             let response = response.map_err(|_| ErrorCode::NetworkException);
-            self.on_response(asked, response, now, out);
+            self.on_response(pending, response, now, out);
         }
     }
 
@@ -125,13 +125,13 @@ impl<Q: OwnRequest> OwnRequests<Q> {
         }
     }
 
-    pub(crate) fn ask_again(&mut self, dispatcher: &mut DispatcherOf<Q::Kind>, now: Now, out: &mut Outbox) {
+    pub(crate) fn retry_due(&mut self, dispatcher: &mut DispatcherOf<Q::Kind>, now: Now, out: &mut Outbox) {
         let (due, later): (Vec<_>, Vec<_>) = std::mem::take(&mut self.again)
             .into_iter()
             .partition(|(at, _)| *at <= now.mono);
         self.again = later;
         for (_, (own, until)) in due {
-            self.ask(own, until, dispatcher, now, out);
+            self.send(own, until, dispatcher, now, out);
         }
     }
 

@@ -59,7 +59,7 @@ pub struct ShareStateDuties {
     /// `group.share.persister.class.name`.
     stores: bool,
     /// In-flight local and remote calls, by number.
-    asked: BTreeMap<u64, PendingCall>,
+    in_flight: BTreeMap<u64, PendingCall>,
     last: u64,
     /// The callbacks of other calls, by number.
     calls: BTreeMap<u64, ThenOfPeer>,
@@ -85,7 +85,7 @@ impl ShareStates {
         let duties = ShareStateDuties {
             broker: broker.clone(),
             stores: broker.view.layers().current().stores_share_state(),
-            asked: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             last: 0,
             calls: BTreeMap::new(),
             again: Vec::new(),
@@ -96,12 +96,12 @@ impl ShareStates {
 }
 
 impl ShareStateDuties {
-    fn ask(&mut self, asked: PendingCall, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
-        let (call, until) = asked;
+    fn send(&mut self, pending: PendingCall, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+        let (call, until) = pending;
         if !self.stores {
             return call.go_on_unstored(out);
         }
-        if self.asked.len() + self.again.len() >= CALLS_MAX {
+        if self.in_flight.len() + self.again.len() >= CALLS_MAX {
             return call.give_up(ErrorCode::CoordinatorNotAvailable, out);
         }
         let Some(leader) = self.coordinator_of(&*call, now, out) else {
@@ -114,11 +114,11 @@ impl ShareStateDuties {
         self.last += 1;
         let number = self.last;
         if leader == self.broker.view.node() {
-            call.ask(dispatcher, number, now);
+            call.dispatch(dispatcher, number, now);
         } else {
             out.call(call.call(leader, now.mono + TIMEOUT, number));
         }
-        self.asked.insert(number, (call, until));
+        self.in_flight.insert(number, (call, until));
     }
 
     /// The coordinator of a share partition. Requests the creation of the state topic if it does not exist.
@@ -135,7 +135,7 @@ impl ShareStateDuties {
     }
 
     fn on_call_response(&mut self, number: u64, response: StateResponse, now: Now, out: &mut Outbox) {
-        let Some((call, until)) = self.asked.remove(&number) else {
+        let Some((call, until)) = self.in_flight.remove(&number) else {
             return;
         };
         if let Some(call) = call.on_response(response, now.mono < until, out) {
@@ -143,10 +143,10 @@ impl ShareStateDuties {
         }
     }
 
-    fn ask_again(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+    fn retry_due(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         let due = self.again.extract_if(.., |(at, _)| *at <= now.mono);
-        for (_, asked) in due.collect::<Vec<_>>() {
-            self.ask(asked, dispatcher, now, out);
+        for (_, pending) in due.collect::<Vec<_>>() {
+            self.send(pending, dispatcher, now, out);
         }
     }
 
@@ -178,7 +178,7 @@ impl Duties for ShareStateDuties {
 
     fn told(&mut self, event: ShareStateEvent, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         match event {
-            ShareStateEvent::Ask(call, until) => self.ask((call, until), dispatcher, now, out),
+            ShareStateEvent::Request(call, until) => self.send((call, until), dispatcher, now, out),
             ShareStateEvent::Call(call) => {
                 self.last += 1;
                 out.call((call.call)(self.last));
@@ -214,7 +214,7 @@ impl Duties for ShareStateDuties {
     }
 
     fn tick(&mut self, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
-        self.ask_again(dispatcher, now, out);
+        self.retry_due(dispatcher, now, out);
     }
 
     fn deadline(&self) -> Instant {
@@ -223,6 +223,6 @@ impl Duties for ShareStateDuties {
     }
 
     fn is_quick(event: &ShareStateEvent) -> bool {
-        matches!(event, ShareStateEvent::Ask(..))
+        matches!(event, ShareStateEvent::Request(..))
     }
 }

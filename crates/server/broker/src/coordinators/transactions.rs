@@ -37,9 +37,9 @@ pub struct TransactionsOptions {
     /// The read size for loading a partition (`transaction.state.log.load.buffer.size`).
     pub load_bytes: u32,
     /// `add.partitions.to.txn.retry.backoff.ms`.
-    pub ask_again_after: Duration,
+    pub verification_backoff: Duration,
     /// How long to keep retrying (`add.partitions.to.txn.retry.backoff.max.ms`).
-    pub ask_again_until: Duration,
+    pub verification_timeout: Duration,
     /// The retry backoff for a failed marker write.
     pub send_again_after: Duration,
 }
@@ -69,7 +69,7 @@ struct Task {
     markers: Markers,
     left: BTreeSet<TopicPartition>,
     /// Partitions with a marker request in flight.
-    asked: BTreeSet<TopicPartition>,
+    in_flight: BTreeSet<TopicPartition>,
     /// When to retry the failed markers.
     again: Instant,
 }
@@ -110,7 +110,7 @@ impl Transactions {
             verifications: OwnRequests::new(
                 broker.view.clone(),
                 topics::TRANSACTION_STATE,
-                options.ask_again_after,
+                options.verification_backoff,
             ),
             calls: MarkerCalls::default(),
         };
@@ -138,7 +138,7 @@ impl TxnDuties {
         self.next_task += 1;
         let task = Task {
             left: markers.partitions.clone(),
-            asked: BTreeSet::new(),
+            in_flight: BTreeSet::new(),
             again: Instant::NEVER,
             markers,
         };
@@ -154,7 +154,7 @@ impl TxnDuties {
         };
         task.again = Instant::NEVER;
         let image = self.broker.view.image();
-        let waiting: Vec<_> = task.left.difference(&task.asked).cloned().collect();
+        let waiting: Vec<_> = task.left.difference(&task.in_flight).cloned().collect();
         let mut elsewhere: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         for partition in waiting {
             let topic = image.topics.named(&partition.topic);
@@ -163,8 +163,8 @@ impl TxnDuties {
                 // The partition was deleted with its topic.
                 None => _ = task.left.remove(&partition),
                 Some(assigned) if assigned.leader == self.broker.view.node().0 => {
-                    task.asked.insert(partition.clone());
-                    let asker = Box::new(MarkerTask {
+                    task.in_flight.insert(partition.clone());
+                    let requester = Box::new(MarkerTask {
                         task: number,
                         partition: partition.clone(),
                     });
@@ -172,11 +172,11 @@ impl TxnDuties {
                         broker: self.broker.clone(),
                         partition,
                         marker: task.markers.marker,
-                        asker,
+                        requester,
                     })));
                 }
                 Some(assigned) if assigned.leader >= 0 => {
-                    task.asked.insert(partition.clone());
+                    task.in_flight.insert(partition.clone());
                     let leader = BrokerId(assigned.leader);
                     elsewhere.entry(leader).or_default().push(partition);
                 }
@@ -202,7 +202,7 @@ impl TxnDuties {
         let Some(task) = self.tasks.get_mut(&number) else {
             return;
         };
-        task.asked.remove(partition);
+        task.in_flight.remove(partition);
         match error {
             ErrorCode::None => _ = task.left.remove(partition),
             // A newer coordinator or producer epoch has fenced this marker, so retrying is pointless.
@@ -253,16 +253,16 @@ impl Duties for TxnDuties {
                 if has_room && !self.are_ids_at_hand(out) {
                     self.starting.push_back(request)
                 } else {
-                    request.ask(dispatcher, now)
+                    request.dispatch(dispatcher, now)
                 }
             }
-            TxnEvent::Ask(verification) => {
-                let until = now.mono + self.options.ask_again_until;
-                self.verifications.ask(verification, until, dispatcher, now, out);
+            TxnEvent::Verify(verification) => {
+                let until = now.mono + self.options.verification_timeout;
+                self.verifications.send(verification, until, dispatcher, now, out);
             }
             TxnEvent::ProducerIds => {
                 for request in std::mem::take(&mut self.starting) {
-                    request.ask(dispatcher, now);
+                    request.dispatch(dispatcher, now);
                 }
             }
             TxnEvent::MarkerResult {
@@ -287,12 +287,12 @@ impl Duties for TxnDuties {
 
     fn on_response(
         &mut self,
-        asker: (Box<VerificationRequest>, Instant),
+        requester: (Box<VerificationRequest>, Instant),
         response: Box<dyn Response>,
         now: Now,
         out: &mut Outbox,
     ) {
-        self.verifications.on_local_response(asker, response, now, out);
+        self.verifications.on_local_response(requester, response, now, out);
     }
 
     fn carry_out(
@@ -315,11 +315,11 @@ impl Duties for TxnDuties {
     }
 
     fn stepped(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
-        self.verifications.ask_again(dispatcher, now, out);
+        self.verifications.retry_due(dispatcher, now, out);
     }
 
     fn tick(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
-        self.verifications.ask_again(dispatcher, now, out);
+        self.verifications.retry_due(dispatcher, now, out);
         self.send_again(dispatcher, now, out);
     }
 
@@ -332,7 +332,7 @@ impl Duties for TxnDuties {
     fn is_quick(event: &TxnEvent) -> bool {
         matches!(
             event,
-            TxnEvent::Start(_) | TxnEvent::Ask(_) | TxnEvent::MarkerResult { .. }
+            TxnEvent::Start(_) | TxnEvent::Verify(_) | TxnEvent::MarkerResult { .. }
         )
     }
 }

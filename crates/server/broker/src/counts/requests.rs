@@ -307,12 +307,12 @@ mod tests {
             .iter()
             .map(|(name, of)| (*name, counts.versions(name, of)))
             .collect();
-        let wanted = [
+        let expected = [
             ("Fetch", vec![(17, 3), (18, 1)]),
             ("FetchConsumer", vec![(17, 3)]),
             ("FetchFollower", vec![(18, 1)]),
         ];
-        assert_eq!(seen, wanted);
+        assert_eq!(seen, expected);
         assert_eq!(all[0].1.errors(), [(0, 5), (3, 3), (6, 1)]);
         assert_eq!(all[0].1.times.total.count(), 1);
     }

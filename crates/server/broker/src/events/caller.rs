@@ -194,7 +194,7 @@ impl Caller {
     }
 
     /// A copy of the caller for a request that this node sends on its behalf. The response is discarded.
-    pub(crate) fn asking(&self, api: ApiKey) -> Caller {
+    pub(crate) fn for_api(&self, api: ApiKey) -> Caller {
         let mut caller = self.clone();
         (caller.to.api, caller.to.version) = (api, api.max_version());
         caller
@@ -208,7 +208,7 @@ impl TopicAuthorizer for Caller {
 }
 
 /// The placeholder returned if the client did not request its authorized operations.
-pub(crate) const OPERATIONS_UNASKED: i32 = i32::MIN;
+pub(crate) const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 
 type Amend = Box<dyn FnOnce(&mut dyn Any, &mut Outbox) + Send + Sync>;
 

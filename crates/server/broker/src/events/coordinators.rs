@@ -12,7 +12,7 @@ use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
 use super::caller::{Amends, ClientRequest};
-use super::peers::{Asker, Lane, PeerResponse};
+use super::peers::{Requester, Lane, PeerResponse};
 use super::reply::{Outbox, ReplyTo};
 use super::survey::SeenGroups;
 use super::verification::VerificationRequest;
@@ -21,13 +21,13 @@ use super::verification::VerificationRequest;
 pub trait Kind: fmt::Debug + 'static {
     type Shard: Shard;
     /// Requesters other than ordinary clients.
-    type Asker: fmt::Debug + Send + 'static;
+    type Requester: fmt::Debug + Send + 'static;
     /// The events specific to this kind.
     type Event: fmt::Debug + Send;
 }
 
 /// The coordinator of a kind.
-pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, RespondTo<<K as Kind>::Asker>>;
+pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, RespondTo<<K as Kind>::Requester>>;
 
 /// The destination of a coordinator's response.
 #[derive(Debug)]
@@ -49,10 +49,10 @@ pub enum CoordinatorEvent<K: Kind> {
 /// A request from this broker to a local or remote coordinator, on which a client request depends.
 pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
     /// The requester is the request itself, with its retry deadline.
-    type Kind: Kind<Asker = (Box<Self>, Instant)>;
+    type Kind: Kind<Requester = (Box<Self>, Instant)>;
     type Request: Request + milena_coordinator::Request<<Self::Kind as Kind>::Shard>;
     const LANE: Lane;
-    const ASKER: Asker;
+    const REQUESTER: Requester;
     /// The API version used with the local coordinator.
     const VERSION: i16;
 
@@ -71,7 +71,7 @@ pub type ResponseTo<Q> = <<Q as OwnRequest>::Request as Request>::Response;
 
 /// A [`ClientRequest`] of any API, addressed to its coordinator.
 pub trait ToCoordinator<K: Kind>: fmt::Debug + Send {
-    fn ask(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now);
+    fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now);
 
     fn is_quick(&self) -> bool;
 
@@ -119,16 +119,16 @@ pub enum GroupsKind {}
 
 impl Kind for GroupsKind {
     type Shard = GroupShard;
-    type Asker = GroupsAsker;
+    type Requester = GroupsRequester;
     type Event = GroupsEvent;
 }
 
 /// Requesters of the group coordinator other than ordinary clients.
 #[derive(Debug)]
-pub enum GroupsAsker {
+pub enum GroupsRequester {
     /// A producer that commits offsets in a transaction, with the offsets partition and the producer id.
     Producer(ReplyTo, Amends, (i32, i64)),
-    Marker(Box<dyn MarkerAsker>),
+    Marker(Box<dyn MarkerCallback>),
     /// A survey of share group progress.
     Survey,
 }
@@ -138,14 +138,14 @@ pub enum GroupsAsker {
 pub enum GroupsEvent {
     /// A transactional offset commit and its verification result.
     TxnOffsetCommit {
-        asked: Box<ClientRequest<TxnOffsetCommitRequest>>,
+        commit: Box<ClientRequest<TxnOffsetCommitRequest>>,
         txn_check: TransactionCheck,
     },
     /// A transaction ends in a partition of `__consumer_offsets`.
     EndTransaction {
         shard: i32,
         marker: Marker,
-        asker: Box<dyn MarkerAsker>,
+        requester: Box<dyn MarkerCallback>,
     },
     TopicDeleted {
         id: Uuid,
@@ -190,7 +190,7 @@ pub enum TxnKind {}
 impl Kind for TxnKind {
     type Shard = TxnShard;
     /// A verification request on which a client request depends, and its retry deadline.
-    type Asker = (Box<VerificationRequest>, Instant);
+    type Requester = (Box<VerificationRequest>, Instant);
     type Event = TxnEvent;
 }
 
@@ -200,7 +200,7 @@ pub enum TxnEvent {
     /// InitProducerId with a transactional id: the producer may need a producer id.
     Start(Box<dyn ToCoordinator<TxnKind>>),
     /// Verifies that a producer may write.
-    Ask(Box<VerificationRequest>),
+    Verify(Box<VerificationRequest>),
     /// The controller granted producer ids, or refused them.
     ProducerIds,
     /// The result of writing a marker to one partition.
@@ -249,7 +249,7 @@ pub trait Deferred: fmt::Debug + Send {
 }
 
 /// A callback for the result of writing a marker to one partition.
-pub trait MarkerAsker: fmt::Debug + Send + Sync {
+pub trait MarkerCallback: fmt::Debug + Send + Sync {
     /// Called when the marker has been replicated or has failed.
     fn told(&self, error: ErrorCode, out: &mut Outbox);
 }

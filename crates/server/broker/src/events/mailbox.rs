@@ -5,7 +5,7 @@ use milena_base::{Instant, Now};
 
 use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, Large, TxnEvent};
 use super::metadata::{QuorumEvent, ToControllerEvent};
-use super::peers::{Asker, PeerCall};
+use super::peers::{Requester, PeerCall};
 use super::replication::{CatchUpEvent, FollowersEvent};
 use super::reply::Outbox;
 use super::share_state::ShareStateEvent;
@@ -91,34 +91,34 @@ impl From<ShareStateEvent> for Post {
 }
 
 /// The mailboxes that send requests to other nodes.
-impl Asker {
-    pub const QUORUM: Asker = Asker::new("Quorum", |response| {
+impl Requester {
+    pub const QUORUM: Requester = Requester::new("Quorum", |response| {
         Post::Quorum(QuorumEvent::Response(response))
     });
-    pub const TO_CONTROLLER: Asker = Asker::new("ToController", |response| {
+    pub const TO_CONTROLLER: Requester = Requester::new("ToController", |response| {
         Post::ToController(ToControllerEvent::Response(response))
     });
-    pub const FOLLOWERS: Asker = Asker::new("Followers", |response| {
+    pub const FOLLOWERS: Requester = Requester::new("Followers", |response| {
         Post::Followers(FollowersEvent::Response(response))
     });
-    pub const CATCH_UP: Asker = Asker::new("CatchUp", |response| {
+    pub const CATCH_UP: Requester = Requester::new("CatchUp", |response| {
         Post::CatchUp(CatchUpEvent::Response(response))
     });
     /// The transaction coordinator, for verification requests to other coordinators.
-    pub const VERIFICATION: Asker =
-        Asker::new("Verification", |response| TxnEvent::Verified(response).into());
+    pub const VERIFICATION: Requester =
+        Requester::new("Verification", |response| TxnEvent::Verified(response).into());
     /// The transaction coordinator, for the markers of its own transactions.
-    pub const MARKERS: Asker =
-        Asker::new("Markers", |response| TxnEvent::MarkersResponse(response).into());
+    pub const MARKERS: Requester =
+        Requester::new("Markers", |response| TxnEvent::MarkersResponse(response).into());
     /// The share coordinator, for this broker's requests for share partition state.
-    pub const SHARE_STATE: Asker = Asker::new("ShareState", |response| {
+    pub const SHARE_STATE: Requester = Requester::new("ShareState", |response| {
         ShareStateEvent::Response(response).into()
     });
     /// The group coordinator, for the end offsets of partitions that share groups read.
-    pub const SHARE_ENDS: Asker = Asker::new("ShareEnds", |response| {
+    pub const SHARE_ENDS: Requester = Requester::new("ShareEnds", |response| {
         GroupsEvent::EndOffsetResult(response).into()
     });
-    pub const SURVEY: Asker = Asker::new("Survey", |response| SurveyEvent::Response(response).into());
-    pub const TIERING: Asker =
-        Asker::new("Tiering", |response| TieringEvent::Response(response).into());
+    pub const SURVEY: Requester = Requester::new("Survey", |response| SurveyEvent::Response(response).into());
+    pub const TIERING: Requester =
+        Requester::new("Tiering", |response| TieringEvent::Response(response).into());
 }

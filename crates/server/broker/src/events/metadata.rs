@@ -6,7 +6,7 @@ use milena_metadata::{Image, Provenance};
 use milena_protocol::{BrokerHeartbeatResponse, BrokerRegistrationResponse, MetadataRecord};
 use milena_raft::SnapshotId;
 
-use super::ask::Ask;
+use super::controller_call::ControllerCall;
 use super::peers::PeerResponse;
 use super::reply::{ConnectionId, ReplyTo};
 
@@ -14,7 +14,7 @@ use super::reply::{ConnectionId, ReplyTo};
 #[derive(Debug)]
 pub enum QuorumEvent {
     /// For the active controller, or for this node's replica of the quorum.
-    Ask(Box<Ask>),
+    Call(Box<ControllerCall>),
     /// The result of a request to another voter.
     Response(PeerResponse),
     /// A connection on a controller listener was closed.
@@ -94,7 +94,7 @@ pub struct ActiveController {
 /// An event for the channel to the active controller.
 #[derive(Debug)]
 pub enum ToControllerEvent {
-    Ask(Box<Ask>),
+    Call(Box<ControllerCall>),
     /// The active controller according to the local quorum replica. It names this node only once its controller is
     /// active.
     Active(Option<ActiveController>),

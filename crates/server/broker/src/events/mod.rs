@@ -1,7 +1,7 @@
 //! Mailbox events, calls to other nodes, and reply types. This module has no logic and depends on no higher layer. Code
 //! that waits for a result supplies a callback value.
 
-pub(crate) mod ask;
+pub(crate) mod controller_call;
 pub(crate) mod caller;
 pub(crate) mod coordinators;
 pub(crate) mod mailbox;

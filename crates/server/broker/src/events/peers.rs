@@ -120,18 +120,18 @@ pub enum PeerAddress {
 
 /// The requesting mailbox, which receives the result as an event.
 #[derive(Clone, Copy)]
-pub struct Asker {
+pub struct Requester {
     name: &'static str,
     post: fn(PeerResponse) -> Post,
 }
 
-impl Asker {
-    pub const fn new(name: &'static str, post: fn(PeerResponse) -> Post) -> Asker {
-        Asker { name, post }
+impl Requester {
+    pub const fn new(name: &'static str, post: fn(PeerResponse) -> Post) -> Requester {
+        Requester { name, post }
     }
 }
 
-impl fmt::Debug for Asker {
+impl fmt::Debug for Requester {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
@@ -147,7 +147,7 @@ pub struct PeerCall {
     pub version_max: i16,
     /// When the call times out, even if it has not been sent yet.
     pub deadline: Instant,
-    pub asker: Asker,
+    pub requester: Requester,
     /// An opaque value chosen by the requester.
     pub tag: u64,
 }
@@ -158,7 +158,7 @@ impl PeerCall {
         lane: Lane,
         request: impl Request,
         deadline: Instant,
-        asker: Asker,
+        requester: Requester,
         tag: u64,
     ) -> PeerCall {
         PeerCall {
@@ -167,27 +167,27 @@ impl PeerCall {
             request: Box::new(request),
             version_max: i16::MAX,
             deadline,
-            asker,
+            requester,
             tag,
         }
     }
 
-    fn asked_by(&self) -> AskedBy {
-        AskedBy {
-            asker: self.asker,
+    fn return_address(&self) -> ReturnAddress {
+        ReturnAddress {
+            requester: self.requester,
             tag: self.tag,
         }
     }
 
     /// Builds the result of this call.
     pub fn end(&self, result: Result<RawResponse, CallError>) -> PeerResponse {
-        self.asked_by().told(result)
+        self.return_address().told(result)
     }
 
     /// Converts this into a connection-level call.
-    pub fn into_call(self) -> Call<AskedBy> {
+    pub fn into_call(self) -> Call<ReturnAddress> {
         Call {
-            waits: Some(self.asked_by()),
+            waits: Some(self.return_address()),
             request: self.request,
             version_max: self.version_max,
             deadline: self.deadline,
@@ -197,15 +197,15 @@ impl PeerCall {
 
 /// The mailbox that waits for the answer to a [`PeerCall`], and its tag.
 #[derive(Clone, Copy, Debug)]
-pub struct AskedBy {
-    asker: Asker,
+pub struct ReturnAddress {
+    requester: Requester,
     tag: u64,
 }
 
-impl AskedBy {
+impl ReturnAddress {
     pub fn told(self, result: Result<RawResponse, CallError>) -> PeerResponse {
         PeerResponse {
-            asker: self.asker,
+            requester: self.requester,
             tag: self.tag,
             result,
         }
@@ -215,7 +215,7 @@ impl AskedBy {
 /// The result of a [`PeerCall`].
 #[derive(Clone, Debug)]
 pub struct PeerResponse {
-    pub asker: Asker,
+    pub requester: Requester,
     pub tag: u64,
     pub result: Result<RawResponse, CallError>,
 }
@@ -228,6 +228,6 @@ impl PeerResponse {
 
     /// Converts this into an event for the requesting mailbox.
     pub fn into_post(self) -> Post {
-        (self.asker.post)(self)
+        (self.requester.post)(self)
     }
 }

@@ -10,7 +10,7 @@ use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
 use super::coordinators::{RespondTo, DispatcherOf, Kind};
-use super::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use super::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use super::reply::Outbox;
 
 /// The share coordinator.
@@ -20,7 +20,7 @@ pub enum ShareStateKind {}
 impl Kind for ShareStateKind {
     type Shard = ShareShard;
     /// The number of a call of this broker.
-    type Asker = u64;
+    type Requester = u64;
     type Event = ShareStateEvent;
 }
 
@@ -28,7 +28,7 @@ impl Kind for ShareStateKind {
 #[derive(Debug)]
 pub enum ShareStateEvent {
     /// A request from this broker about a share partition, and its retry deadline.
-    Ask(Box<dyn StateCall>, Instant),
+    Request(Box<dyn StateCall>, Instant),
     /// Any other request to another broker, with a callback for the response.
     Call(OwnCall),
     /// The result of a request to another broker.
@@ -47,7 +47,7 @@ pub trait StateCall: fmt::Debug + Send {
     fn of(&self) -> &SharePartition;
 
     /// Sends the request to the local coordinator.
-    fn ask(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now);
+    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now);
 
     /// Builds the call to a remote coordinator.
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall;
@@ -69,29 +69,29 @@ pub trait StateCall: fmt::Debug + Send {
 
 /// Sends a request about the state of a share partition. `then` runs on the share coordinator mailbox and may only
 /// reply or post.
-pub(crate) fn ask_state<R: StateRequest>(
+pub(crate) fn request_state<R: StateRequest>(
     of: SharePartition,
-    asked: R::PartitionData,
+    data: R::PartitionData,
     until: Instant,
     then: impl FnOnce(Result<R::PartitionResult, ErrorCode>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
     let then = Box::new(then);
-    let call = Call::<R> { of, asked, then };
-    out.post(ShareStateEvent::Ask(Box::new(call), until));
+    let call = Call::<R> { of, data, then };
+    out.post(ShareStateEvent::Request(Box::new(call), until));
 }
 
 type Then<T> = Box<dyn FnOnce(Result<T, ErrorCode>, &mut Outbox) + Send>;
 
 struct Call<R: StateRequest> {
     of: SharePartition,
-    asked: R::PartitionData,
+    data: R::PartitionData,
     then: Then<R::PartitionResult>,
 }
 
 impl<R: StateRequest> fmt::Debug for Call<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} for {}: {:?}", R::NAME, self.of, self.asked)
+        write!(f, "{} for {}: {:?}", R::NAME, self.of, self.data)
     }
 }
 
@@ -100,16 +100,16 @@ impl<R: StateRequest> StateCall for Call<R> {
         &self.of
     }
 
-    fn ask(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now) {
+    fn dispatch(&self, dispatcher: &mut DispatcherOf<ShareStateKind>, number: u64, now: Now) {
         let context = RequestContext::own(R::MAX_VERSION);
-        let request = R::of_one(&self.of, self.asked.clone());
-        request.ask(dispatcher, RespondTo::Other(number), context, now);
+        let request = R::of_one(&self.of, self.data.clone());
+        request.dispatch(dispatcher, RespondTo::Other(number), context, now);
     }
 
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall {
-        let request = R::of_one(&self.of, self.asked.clone());
-        let (to, asker) = (PeerAddress::Broker(to), Asker::SHARE_STATE);
-        PeerCall::new(to, Lane::ShareState, request, deadline, asker, number)
+        let request = R::of_one(&self.of, self.data.clone());
+        let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
+        PeerCall::new(to, Lane::ShareState, request, deadline, requester, number)
     }
 
     fn on_response(
@@ -174,7 +174,7 @@ impl fmt::Debug for OwnCall {
 }
 
 /// Sends any request to another broker, using at most the given version. `then` may only reply or post.
-pub(crate) fn ask_broker<R: Request>(
+pub(crate) fn call_broker<R: Request>(
     to: BrokerId,
     request: R,
     version_max: i16,
@@ -183,8 +183,8 @@ pub(crate) fn ask_broker<R: Request>(
     out: &mut Outbox,
 ) {
     let call = move |number| {
-        let (to, asker) = (PeerAddress::Broker(to), Asker::SHARE_STATE);
-        let call = PeerCall::new(to, Lane::ShareState, request, deadline, asker, number);
+        let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
+        let call = PeerCall::new(to, Lane::ShareState, request, deadline, requester, number);
         PeerCall {
             version_max,
             ..call

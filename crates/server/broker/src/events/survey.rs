@@ -9,9 +9,9 @@ use super::peers::PeerResponse;
 #[derive(Debug)]
 pub enum SurveyEvent {
     /// Metrics are being scraped.
-    Wanted,
+    MetricsRequested,
     /// A client requested a group's lag history and may do so again.
-    HistoryWanted,
+    HistoryRequested,
     Groups(Box<SeenGroups>),
     Shares(Box<DescribeShareGroupOffsetsResponse>),
     /// The transactional ids that are coordinated here.

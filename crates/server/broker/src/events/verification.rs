@@ -11,7 +11,7 @@ use milena_protocol::add_partitions_to_txn_request::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Str};
 
 use super::coordinators::{OwnRequest, TxnKind};
-use super::peers::{Asker, Lane};
+use super::peers::{Requester, Lane};
 use super::reply::Outbox;
 
 /// The errors that the client supports, and whether it adds partitions itself.
@@ -67,7 +67,7 @@ impl OwnRequest for VerificationRequest {
     type Kind = TxnKind;
     type Request = AddPartitionsToTxnRequest;
     const LANE: Lane = Lane::Verification;
-    const ASKER: Asker = Asker::VERIFICATION;
+    const REQUESTER: Requester = Requester::VERIFICATION;
     /// The version used between brokers.
     const VERSION: i16 = 5;
 

@@ -10,7 +10,7 @@ use milena_protocol::controller_registration_request as controller;
 
 use tracing::warn;
 
-use crate::events::ask::{Ask, Then};
+use crate::events::controller_call::{ControllerCall, Then};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 
@@ -78,8 +78,8 @@ impl ControllerRegistrationState {
         if self.registered || std::mem::replace(&mut self.in_flight, true) {
             return;
         }
-        let ask = Ask::own(self.request.clone(), Some(Arc::new(ToLifecycle)));
-        out.post(ToControllerEvent::Ask(Box::new(ask)));
+        let call = ControllerCall::own(self.request.clone(), Some(Arc::new(ToLifecycle)));
+        out.post(ToControllerEvent::Call(Box::new(call)));
     }
 
     /// Handles the response. After a retriable error, the registration is sent to the next active controller.

@@ -14,7 +14,7 @@ use milena_protocol::{
 };
 use tracing::{info, warn};
 
-use crate::events::ask::Ask;
+use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
@@ -183,7 +183,7 @@ impl Lifecycle {
             previous_broker_epoch: r.previous_broker_epoch,
             ..BrokerRegistrationRequest::default()
         };
-        self.ask(out, request.into());
+        self.send(out, request.into());
     }
 
     fn online_dirs(&self, registration: &Registration) -> Vec<Uuid> {
@@ -218,13 +218,13 @@ impl Lifecycle {
             cordoned_log_dirs: self.cordoned_dirs.clone(),
         };
         self.failed_dirs_sent = self.failed_dirs.len();
-        self.ask(out, request.into());
+        self.send(out, request.into());
     }
 
-    fn ask(&mut self, out: &mut Outbox, request: ControllerRequest) {
+    fn send(&mut self, out: &mut Outbox, request: ControllerRequest) {
         self.in_flight = true;
-        let ask = Box::new(Ask::own(request, Some(Arc::new(ToLifecycle))));
-        out.post(ToControllerEvent::Ask(ask));
+        let call = Box::new(ControllerCall::own(request, Some(Arc::new(ToLifecycle))));
+        out.post(ToControllerEvent::Call(call));
     }
 
     fn on_registered(&mut self, response: &BrokerRegistrationResponse, now: Now, out: &mut Outbox) {
@@ -599,8 +599,8 @@ mod tests {
     /// The incarnation id and previous broker epoch of the last registration sent.
     fn registered_as(out: &mut Outbox) -> (Uuid, i64) {
         match out.posts.pop() {
-            Some(Post::ToController(ToControllerEvent::Ask(ask))) => match ask.wanted {
-                crate::events::ask::QuorumRequest::Controller(request, _) => match *request {
+            Some(Post::ToController(ToControllerEvent::Call(call))) => match call.request {
+                crate::events::controller_call::QuorumRequest::Controller(request, _) => match *request {
                     ControllerRequest::BrokerRegistration(request) => {
                         (request.incarnation_id, request.previous_broker_epoch)
                     }

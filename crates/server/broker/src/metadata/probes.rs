@@ -13,7 +13,7 @@ use milena_base::{BrokerId, Instant, Now};
 use milena_controller::ControllerRequest;
 use milena_protocol::ApiVersionsRequest;
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the tags of probes, and never in those of the quorum's own calls.
@@ -110,7 +110,7 @@ impl Probes {
                 ..ApiVersionsRequest::default()
             },
             now.mono + TIMEOUT,
-            Asker::QUORUM,
+            Requester::QUORUM,
             PROBE | u64::from(broker as u32),
         ));
     }

@@ -21,7 +21,7 @@ use milena_raft::{
 use tracing::{info, warn};
 
 use crate::broker::Broker;
-use crate::events::ask::{Ask, QuorumRequest};
+use crate::events::controller_call::{ControllerCall, QuorumRequest};
 use crate::events::mailbox::{Mailbox, Post};
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
@@ -46,7 +46,7 @@ const HELD_MAX: usize = 100;
 const NOTICES_MAX: usize = 100;
 
 struct Parked {
-    ask: Box<Ask>,
+    call: Box<ControllerCall>,
     response: ControllerResponse,
 }
 
@@ -65,14 +65,14 @@ pub struct Quorum {
     parked: BTreeMap<Offset, Vec<Parked>>,
     /// Log lines about metadata changes, by the high watermark that releases them.
     told: VecDeque<(Offset, LogLine)>,
-    asked: BTreeMap<u64, (ReplyTo, usize)>,
+    raft_requests: BTreeMap<u64, (ReplyTo, usize)>,
     next_token: u64,
     /// In-flight requests to other voters.
     calls: RaftCalls,
     probes: Probes,
     log_ends: LogEnds,
     /// Unclean elections that are waiting for brokers to report their log end offsets.
-    held: Vec<Ask>,
+    held: Vec<ControllerCall>,
     /// The leader that this node's raft replica followed last.
     followed: Option<BrokerId>,
     /// Directory of `__cluster_metadata-0`.
@@ -80,7 +80,7 @@ pub struct Quorum {
     snapshots: SnapshotPolicy,
     retention: Retention,
     snapshot_under_way: bool,
-    flush_wanted: bool,
+    needs_flush: bool,
     events_since_flush: u32,
     caught_up: bool,
     /// Notices about other nodes that have already been logged.
@@ -120,7 +120,7 @@ impl Quorum {
             next: Offset::ZERO,
             parked: BTreeMap::new(),
             told: VecDeque::new(),
-            asked: BTreeMap::new(),
+            raft_requests: BTreeMap::new(),
             next_token: 0,
             calls: RaftCalls::default(),
             probes: Probes::default(),
@@ -131,7 +131,7 @@ impl Quorum {
             snapshots: parts.snapshots,
             retention: parts.retention,
             snapshot_under_way: false,
-            flush_wanted: false,
+            needs_flush: false,
             events_since_flush: 0,
             caught_up: false,
             noticed: BTreeSet::new(),
@@ -142,7 +142,7 @@ impl Quorum {
             watch: Watch::default(),
         };
         let done = quorum.carry_out(parts.opening, now, out);
-        let done = done.and_then(|()| quorum.flush_if_wanted(now, out));
+        let done = done.and_then(|()| quorum.flush_if_needed(now, out));
         quorum.halt_on(done, out);
         quorum
     }
@@ -163,7 +163,7 @@ impl Quorum {
         for effect in effects {
             match effect {
                 Effect::Persist(bytes) => self.persist(&bytes)?,
-                Effect::Flush => self.flush_wanted = true,
+                Effect::Flush => self.needs_flush = true,
                 Effect::Send {
                     to,
                     correlation,
@@ -259,24 +259,24 @@ impl Quorum {
         self.told.clear();
         self.controller.on_resigned(leader);
         let parked = std::mem::take(&mut self.parked);
-        let parked = parked.into_values().flatten().map(|waiting| waiting.ask);
+        let parked = parked.into_values().flatten().map(|waiting| waiting.call);
         let held = std::mem::take(&mut self.held).into_iter().map(Box::new);
-        for ask in parked.chain(held) {
-            self.pass_on(ask, out);
+        for call in parked.chain(held) {
+            self.pass_on(call, out);
         }
     }
 
     /// Forwards a request that this node's controller cannot handle.
-    fn pass_on(&self, ask: Box<Ask>, out: &mut Outbox) {
-        if ask.travels && self.stop_at.is_none() {
-            return out.post(ToControllerEvent::Ask(ask));
+    fn pass_on(&self, call: Box<ControllerCall>, out: &mut Outbox) {
+        if call.travels && self.stop_at.is_none() {
+            return out.post(ToControllerEvent::Call(call));
         }
-        match ask.reply_to().and_then(|to| Some((to, to.envelope?))) {
+        match call.reply_to().and_then(|to| Some((to, to.envelope?))) {
             Some((to, envelope)) => {
                 let reply = envelope.refused(ErrorCode::NotController);
                 out.replies.push((to, reply));
             }
-            None => ask.refuse(ErrorCode::NotController, out),
+            None => call.refuse(ErrorCode::NotController, out),
         }
     }
 
@@ -422,24 +422,24 @@ impl Quorum {
         Ok(())
     }
 
-    fn ask(&mut self, mut ask: Box<Ask>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        if matches!(ask.wanted, QuorumRequest::Controller(..)) && self.active.is_none() {
-            self.pass_on(ask, out);
+    fn on_call(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        if matches!(call.request, QuorumRequest::Controller(..)) && self.active.is_none() {
+            self.pass_on(call, out);
             return Ok(());
         }
-        if let Err(code) = ask.authorise(self.controller.image()) {
-            ask.refuse(code, out);
+        if let Err(code) = call.authorise(self.controller.image()) {
+            call.refuse(code, out);
             return Ok(());
         }
-        let from = ask.reply_to();
-        let allowance = self.broker.view.quotas.allowance(&ask, now.mono);
+        let from = call.reply_to();
+        let allowance = self.broker.view.quotas.allowance(&call, now.mono);
         self.controller.set_allowance(allowance);
-        match &mut ask.wanted {
+        match &mut call.request {
             QuorumRequest::Controller(request, _)
                 if self.held.len() < HELD_MAX
                     && self.controller.must_wait_for_log_ends(request, now) =>
             {
-                self.held.push(*ask);
+                self.held.push(*call);
                 Ok(())
             }
             QuorumRequest::Controller(request, context) => {
@@ -457,22 +457,22 @@ impl Quorum {
                 self.probes.heard(request, from, now, out);
                 let decision = self.controller.handle(request, context, now);
                 if let Some(left) = self.controller.take_allowance() {
-                    self.broker.view.quotas.settle(&mut ask, left, now.mono);
+                    self.broker.view.quotas.settle(&mut call, left, now.mono);
                 }
-                self.append(decision, Some(ask), now, out)
+                self.append(decision, Some(call), now, out)
             }
-            QuorumRequest::Quorum(_) => self.ask_quorum(*ask, now, out),
+            QuorumRequest::Quorum(_) => self.on_raft_request(*call, now, out),
         }
     }
 
-    fn ask_quorum(&mut self, ask: Ask, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        let (Some(client), QuorumRequest::Quorum(request)) = (ask.client, ask.wanted) else {
+    fn on_raft_request(&mut self, call: ControllerCall, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        let (Some(client), QuorumRequest::Quorum(request)) = (call.client, call.request) else {
             return Ok(());
         };
         let to = client.caller.to;
         let token = self.next_token;
         self.next_token += 1;
-        self.asked.insert(token, (to, client.caller.listener));
+        self.raft_requests.insert(token, (to, client.caller.listener));
         let event = Event::Request {
             token,
             version: to.version,
@@ -495,7 +495,7 @@ impl Quorum {
             && *entry.key() <= committed
         {
             for parked in entry.remove() {
-                parked.ask.respond(parked.response, out);
+                parked.call.respond(parked.response, out);
             }
         }
         let responses = out.replies.split_off(others);
@@ -505,7 +505,7 @@ impl Quorum {
     }
 
     fn send_raft_response(&mut self, token: u64, mut response: RaftResponse, out: &mut Outbox) {
-        let Some((to, listener)) = self.asked.remove(&token) else {
+        let Some((to, listener)) = self.raft_requests.remove(&token) else {
             return;
         };
         let listener = self.broker.view.listener_name(listener);
@@ -524,9 +524,9 @@ impl Quorum {
         }
     }
 
-    fn flush_if_wanted(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        while self.flush_wanted {
-            self.flush_wanted = false;
+    fn flush_if_needed(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        while self.needs_flush {
+            self.needs_flush = false;
             self.events_since_flush = 0;
             let mut effects = Vec::new();
             self.raft.flush(now, &mut effects)?;
@@ -556,7 +556,7 @@ impl Quorum {
     fn handle(&mut self, event: QuorumEvent, now: Now, out: &mut Outbox) -> Result<(), Fault> {
         let mut effects = Vec::new();
         match event {
-            QuorumEvent::Ask(ask) => self.ask(ask, now, out)?,
+            QuorumEvent::Call(call) => self.on_call(call, now, out)?,
             QuorumEvent::Response(response) => {
                 if let Some(probed) = self.probes.on_response(&response, now, out) {
                     self.probed(&probed, now);
@@ -627,8 +627,8 @@ impl Quorum {
         if let Some(text) = self.controller.take_notice() {
             warn!("{text}");
         }
-        for ask in std::mem::take(&mut self.held) {
-            self.ask(Box::new(ask), now, out)?;
+        for call in std::mem::take(&mut self.held) {
+            self.on_call(Box::new(call), now, out)?;
         }
         Ok(())
     }
@@ -660,7 +660,7 @@ impl Quorum {
         if self.stop_at.is_some_and(|at| at <= now.mono) {
             self.finished = true;
         }
-        self.flush_if_wanted(now, out)
+        self.flush_if_needed(now, out)
     }
 }
 
@@ -688,7 +688,7 @@ impl Mailbox for Quorum {
         let mut done = self.handle(event, now, out);
         self.events_since_flush += 1;
         if self.events_since_flush >= EVENTS_BEFORE_FLUSH_MAX {
-            done = done.and_then(|()| self.flush_if_wanted(now, out));
+            done = done.and_then(|()| self.flush_if_needed(now, out));
         }
         self.watch(now);
         self.halt_on(done, out);
@@ -702,7 +702,7 @@ impl Mailbox for Quorum {
     }
 
     fn deadline(&self) -> Instant {
-        if self.flush_wanted {
+        if self.needs_flush {
             return Instant::ZERO;
         }
         let controller = match self.active {

@@ -10,8 +10,8 @@ use milena_protocol::{
 };
 use milena_raft::{Event, Peer, RaftRequest, RaftResponse, CallError as Unheard};
 
-use crate::events::ask::QuorumRequest;
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::controller_call::QuorumRequest;
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::Outbox;
 use crate::view::addresses::Controllers;
 
@@ -63,7 +63,7 @@ impl RaftCalls {
             request: Box::new(QuorumRequest::Quorum(request)),
             version_max: i16::MAX,
             deadline,
-            asker: Asker::QUORUM,
+            requester: Requester::QUORUM,
             tag: correlation,
         };
         let sent = Sent {

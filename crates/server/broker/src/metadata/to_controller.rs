@@ -14,12 +14,12 @@ use milena_protocol::{ApiKey, EnvelopeRequest};
 use tracing::debug;
 
 use crate::broker::Broker;
-use crate::events::ask::Ask;
+use crate::events::controller_call::ControllerCall;
 use crate::events::caller::Caller;
 use crate::events::mailbox::Mailbox;
 use crate::events::metadata::{ActiveController, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::{
-    RawResponse, Asker, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
+    RawResponse, Requester, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
 };
 use crate::events::reply::Outbox;
 
@@ -33,7 +33,7 @@ const IN_SYNC_MAX: Duration = Duration::from_secs(5);
 const WAITING_MAX: usize = 10_000;
 
 struct Waiting {
-    ask: Box<Ask>,
+    call: Box<ControllerCall>,
     not_before: Instant,
 }
 
@@ -42,9 +42,9 @@ pub struct ToController {
     broker: Broker,
     active: Option<ActiveController>,
     /// The node whose controller was active last.
-    asked: Option<BrokerId>,
+    last_active: Option<BrokerId>,
     waiting: VecDeque<Waiting>,
-    sent: BTreeMap<u64, Box<Ask>>,
+    sent: BTreeMap<u64, Box<ControllerCall>>,
     next_tag: u64,
     stopped: bool,
 }
@@ -54,7 +54,7 @@ impl ToController {
         ToController {
             broker,
             active: None,
-            asked: None,
+            last_active: None,
             waiting: VecDeque::new(),
             sent: BTreeMap::new(),
             next_tag: 0,
@@ -62,21 +62,21 @@ impl ToController {
         }
     }
 
-    fn ask(&mut self, mut ask: Box<Ask>, now: Now, out: &mut Outbox) {
+    fn enqueue(&mut self, mut call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
         if self.waiting.len() >= WAITING_MAX {
-            return ask.refuse(ErrorCode::RequestTimedOut, out);
+            return call.refuse(ErrorCode::RequestTimedOut, out);
         }
-        if ask.deadline == Instant::NEVER {
-            ask.deadline = now.mono + self.time_limit(&ask);
+        if call.deadline == Instant::NEVER {
+            call.deadline = now.mono + self.time_limit(&call);
         }
         let not_before = Instant::ZERO;
-        self.waiting.push_back(Waiting { ask, not_before });
+        self.waiting.push_back(Waiting { call, not_before });
         self.send_due(now, out);
     }
 
     /// The total timeout of a request, including retries.
-    fn time_limit(&self, ask: &Ask) -> Duration {
-        match (lane(ask.wanted.api()), ask.wanted.api()) {
+    fn time_limit(&self, call: &ControllerCall) -> Duration {
+        match (lane(call.request.api()), call.request.api()) {
             // An older heartbeat is useless, because the broker sends a new one.
             (Lane::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
             (_, ApiKey::AlterPartition) => IN_SYNC_MAX,
@@ -94,16 +94,16 @@ impl ToController {
                 return;
             };
             if waiting.not_before <= now.mono {
-                self.send(waiting.ask, &active, now, out)
+                self.send(waiting.call, &active, now, out)
             } else {
                 self.waiting.push_back(waiting)
             }
         }
     }
 
-    fn send(&mut self, ask: Box<Ask>, active: &ActiveController, now: Now, out: &mut Outbox) {
+    fn send(&mut self, call: Box<ControllerCall>, active: &ActiveController, now: Now, out: &mut Outbox) {
         if active.node == self.broker.view.node() {
-            return out.post(QuorumEvent::Ask(ask));
+            return out.post(QuorumEvent::Call(call));
         }
         let tag = self.next_tag;
         self.next_tag += 1;
@@ -111,64 +111,64 @@ impl ToController {
             host: active.host.clone(),
             port: active.port,
         };
-        let deadline = ask.deadline.min(now.mono + TRY_MAX);
-        let call = match &ask.client {
+        let deadline = call.deadline.min(now.mono + TRY_MAX);
+        let call = match &call.client {
             Some(client) => {
-                let Ok(envelope) = envelope(&ask, &client.caller) else {
-                    return ask.refuse(ErrorCode::UnsupportedVersion, out);
+                let Ok(envelope) = envelope(&call, &client.caller) else {
+                    return call.refuse(ErrorCode::UnsupportedVersion, out);
                 };
-                let (lane, asker) = (Lane::Forwarding, Asker::TO_CONTROLLER);
-                PeerCall::new(to, lane, envelope, deadline, asker, tag)
+                let (lane, requester) = (Lane::Forwarding, Requester::TO_CONTROLLER);
+                PeerCall::new(to, lane, envelope, deadline, requester, tag)
             }
             None => PeerCall {
                 to,
-                lane: lane(ask.wanted.api()),
-                request: Box::new(ask.wanted.clone()),
+                lane: lane(call.request.api()),
+                request: Box::new(call.request.clone()),
                 version_max: i16::MAX,
                 deadline,
-                asker: Asker::TO_CONTROLLER,
+                requester: Requester::TO_CONTROLLER,
                 tag,
             },
         };
-        self.sent.insert(tag, ask);
+        self.sent.insert(tag, call);
         out.call(call);
     }
 
     fn on_response(&mut self, peer_response: PeerResponse, now: Now, out: &mut Outbox) {
-        let Some(ask) = self.sent.remove(&peer_response.tag) else {
+        let Some(call) = self.sent.remove(&peer_response.tag) else {
             return;
         };
-        let enveloped = ask.client.is_some();
+        let enveloped = call.client.is_some();
         let taken = match peer_response.result {
             Err(CallError::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
             Err(CallError::Overloaded) => Err(ErrorCode::RequestTimedOut),
             Err(why) => {
-                debug!(api = %ask.wanted.api(), ?why, "the controller did not respond");
-                return self.again(ask, now, out);
+                debug!(api = %call.request.api(), ?why, "the controller did not respond");
+                return self.again(call, now, out);
             }
-            Ok(raw) if enveloped => open_envelope(raw, &ask),
-            Ok(raw) => body(raw, ask.wanted.api()),
+            Ok(raw) if enveloped => open_envelope(raw, &call),
+            Ok(raw) => body(raw, call.request.api()),
         };
         match taken {
-            Err(ErrorCode::NotController) => self.again(ask, now, out),
-            Err(code) => ask.refuse(code, out),
-            Ok((version, body)) => self.hand_back(ask, version, body, now, out),
+            Err(ErrorCode::NotController) => self.again(call, now, out),
+            Err(code) => call.refuse(code, out),
+            Ok((version, body)) => self.hand_back(call, version, body, now, out),
         }
     }
 
     /// Delivers the response body to the requesting client or mailbox.
     fn hand_back(
         &mut self,
-        mut ask: Box<Ask>,
+        mut call: Box<ControllerCall>,
         version: i16,
         body: Bytes,
         now: Now,
         out: &mut Outbox,
     ) {
-        if let (Some(client), None) = (&ask.client, &ask.then)
+        if let (Some(client), None) = (&call.client, &call.then)
             && client.amends.is_empty()
             && client.caller.to.throttle_time_ms == 0
-            && !may_hold_back(ask.wanted.api())
+            && !may_hold_back(call.request.api())
         {
             let to = client.caller.to;
             let reply = to.respond_with(|w| {
@@ -178,46 +178,46 @@ impl ToController {
             out.replies.push((to, reply));
             return;
         }
-        match ControllerResponse::decode(ask.wanted.api(), body, version) {
-            Ok(Some(response)) if response.is_not_controller() => self.again(ask, now, out),
+        match ControllerResponse::decode(call.request.api(), body, version) {
+            Ok(Some(response)) if response.is_not_controller() => self.again(call, now, out),
             Ok(Some(response)) => {
-                ask.hold_back(response.throttle_time_ms());
-                ask.respond(response, out);
+                call.hold_back(response.throttle_time_ms());
+                call.respond(response, out);
             }
-            Ok(None) | Err(_) => ask.refuse(ErrorCode::UnknownServerError, out),
+            Ok(None) | Err(_) => call.refuse(ErrorCode::UnknownServerError, out),
         }
     }
 
     /// Resends in-flight requests after a controller change. The previous controller may never respond (a paused
     /// process keeps its connections), and it can no longer commit anything.
     fn leave(&mut self, active: BrokerId) {
-        if self.asked == Some(active) {
+        if self.last_active == Some(active) {
             return;
         }
-        self.asked = Some(active);
-        for ask in std::mem::take(&mut self.sent).into_values() {
+        self.last_active = Some(active);
+        for call in std::mem::take(&mut self.sent).into_values() {
             let not_before = Instant::ZERO;
-            self.waiting.push_back(Waiting { ask, not_before });
+            self.waiting.push_back(Waiting { call, not_before });
         }
     }
 
-    fn again(&mut self, ask: Box<Ask>, now: Now, out: &mut Outbox) {
-        if ask.deadline <= now.mono {
-            return ask.refuse(ErrorCode::RequestTimedOut, out);
+    fn again(&mut self, call: Box<ControllerCall>, now: Now, out: &mut Outbox) {
+        if call.deadline <= now.mono {
+            return call.refuse(ErrorCode::RequestTimedOut, out);
         }
         let not_before = now.mono + RETRY_AFTER;
-        self.waiting.push_front(Waiting { ask, not_before });
+        self.waiting.push_front(Waiting { call, not_before });
     }
 
     fn expire(&mut self, now: Now, out: &mut Outbox) {
-        let due = |waiting: &Waiting| waiting.ask.deadline <= now.mono;
+        let due = |waiting: &Waiting| waiting.call.deadline <= now.mono;
         if !self.waiting.iter().any(due) {
             return;
         }
         for waiting in std::mem::take(&mut self.waiting) {
             if due(&waiting) {
                 let code = ErrorCode::RequestTimedOut;
-                waiting.ask.refuse(code, out);
+                waiting.call.refuse(code, out);
             } else {
                 self.waiting.push_back(waiting)
             }
@@ -247,10 +247,10 @@ fn lane(api: ApiKey) -> Lane {
 }
 
 /// Wraps a client request in its original version, with the client's principal and address.
-fn envelope(ask: &Ask, client: &Caller) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
+fn envelope(call: &ControllerCall, client: &Caller) -> Result<EnvelopeRequest, milena_protocol::EncodeError> {
     let (version, correlation_id) = (client.to.version, client.to.correlation_id);
-    let frame = ask
-        .wanted
+    let frame = call
+        .request
         .frame(version, correlation_id, client.client_id.clone())?;
     Ok(EnvelopeRequest {
         request_data: frame.slice(4..),
@@ -269,7 +269,7 @@ fn body(raw: RawResponse, api: ApiKey) -> Result<(i16, Bytes), ErrorCode> {
         .map_err(|_| ErrorCode::UnknownServerError)
 }
 
-fn open_envelope(raw: RawResponse, ask: &Ask) -> Result<(i16, Bytes), ErrorCode> {
+fn open_envelope(raw: RawResponse, call: &ControllerCall) -> Result<(i16, Bytes), ErrorCode> {
     let malformed = ErrorCode::UnknownServerError;
     let envelope = raw
         .decode::<EnvelopeRequest>()
@@ -280,8 +280,8 @@ fn open_envelope(raw: RawResponse, ask: &Ask) -> Result<(i16, Bytes), ErrorCode>
         None => return Err(malformed),
     }
     let response = envelope.response_data.ok_or(malformed)?;
-    let version = ask.reply_to().ok_or(malformed)?.version;
-    let body = call::body(response, ask.wanted.api(), version);
+    let version = call.reply_to().ok_or(malformed)?.version;
+    let body = call::body(response, call.request.api(), version);
     body.map(|body| (version, body)).map_err(|_| malformed)
 }
 
@@ -290,7 +290,7 @@ impl Mailbox for ToController {
 
     fn step(&mut self, event: ToControllerEvent, now: Now, out: &mut Outbox) {
         match event {
-            ToControllerEvent::Ask(ask) => self.ask(ask, now, out),
+            ToControllerEvent::Call(call) => self.enqueue(call, now, out),
             ToControllerEvent::Active(active) => {
                 let known = active.is_some();
                 if let Some(active) = &active {
@@ -319,9 +319,9 @@ impl Mailbox for ToController {
         let known = self.active.is_some();
         let due = self.waiting.iter().map(|waiting| {
             if known {
-                waiting.not_before.min(waiting.ask.deadline)
+                waiting.not_before.min(waiting.call.deadline)
             } else {
-                waiting.ask.deadline
+                waiting.call.deadline
             }
         });
         due.min().unwrap_or(Instant::NEVER)

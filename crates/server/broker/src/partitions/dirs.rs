@@ -412,7 +412,7 @@ impl Partitions {
                 }],
             }],
         };
-        self.view.ask_controller(request, None, out);
+        self.view.call_controller(request, None, out);
     }
 
     /// The error code and message for a rejected append.

@@ -109,11 +109,11 @@ impl Partitions {
     /// The open partitions that match a predicate, which must be fast and take no lock.
     pub(crate) fn open_where(
         &self,
-        is_wanted: impl Fn(&Hosted) -> bool,
+        predicate: impl Fn(&Hosted) -> bool,
     ) -> Vec<(TopicIdPartition, Arc<Hosted>)> {
         let hosted = self.hosted.read().expect("no panic while held");
-        let wanted = hosted.iter().filter(|(_, hosted)| is_wanted(hosted));
-        wanted.map(|(id, hosted)| (*id, hosted.clone())).collect()
+        let matching = hosted.iter().filter(|(_, hosted)| predicate(hosted));
+        matching.map(|(id, hosted)| (*id, hosted.clone())).collect()
     }
 
     /// Visits all hosted partitions in order. The callback must be fast and take no lock, because it blocks adding and

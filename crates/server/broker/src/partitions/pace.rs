@@ -29,7 +29,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(2);
 /// After this long the directory's partitions move to other leaders.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether other brokers can lead. The check scans all partitions.
-const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A longer gap between checks means that the whole process was paused, which says nothing about a device.
 const LOOKS_APART_MAX: Duration = Duration::from_secs(1);
 
@@ -94,7 +94,7 @@ struct Seen {
     /// Since when I/O has been in progress with none completing.
     since: Instant,
     /// When to check again whether other brokers can lead.
-    asked_again: Instant,
+    next_failover_check: Instant,
 }
 
 /// Monitors all directories. The I/O layer drives it, because it owns the clock.
@@ -131,7 +131,7 @@ impl PaceWatch {
                     ended,
                     was_idle: is_idle,
                     since: now.mono,
-                    asked_again: now.mono + GIVEN_UP_AFTER,
+                    next_failover_check: now.mono + GIVEN_UP_AFTER,
                 };
             }
             self.judge(index, now, out);
@@ -168,8 +168,8 @@ impl PaceWatch {
             if std::mem::take(&mut self.gave_way) {
                 out.post(LifecycleEvent::GivesWay(false));
             }
-        } else if now.mono >= seen.asked_again {
-            seen.asked_again = now.mono + ASKED_AGAIN_AFTER;
+        } else if now.mono >= seen.next_failover_check {
+            seen.next_failover_check = now.mono + FAILOVER_CHECK_INTERVAL;
             if !dir.is_offline() && self.others_can_lead(index) {
                 self.give_up(index, out);
             }

@@ -50,7 +50,7 @@ impl<'a> ReadPermit<'a> {
     pub fn read(
         self,
         partition: &Partition,
-        wanted: PartitionRead,
+        request: PartitionRead,
     ) -> Result<ReadResult, ReadRefused> {
         if self
             .topic
@@ -58,21 +58,21 @@ impl<'a> ReadPermit<'a> {
         {
             return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
         }
-        partition.read(wanted)
+        partition.read(request)
     }
 
     /// See [`Partition::read_as_follower`]. It can move the high watermark, so a consumer's permit is not enough.
     pub fn read_for_replication(
         self,
         partition: &Partition,
-        wanted: PartitionRead,
+        request: PartitionRead,
         note: &FetchNote,
         now: Now,
     ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
         if self.topic.is_some() {
             return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
         }
-        partition.read_as_follower(wanted, note, now)
+        partition.read_as_follower(request, note, now)
     }
 }
 

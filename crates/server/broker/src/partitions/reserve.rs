@@ -79,7 +79,7 @@ pub(super) struct Reserve {
     /// Records are refused until there is room.
     is_full: AtomicBool,
     /// The size of the largest write that failed for lack of space.
-    wanted: AtomicU64,
+    failed_write_max: AtomicU64,
     /// Bytes of all records that were written.
     written: Stripes<AtomicU64>,
     /// The length of the file, or `None` until it is first read.
@@ -95,7 +95,7 @@ impl Reserve {
             bytes: AtomicU64::new(size.bytes),
             lacks_spares: AtomicBool::new(false),
             is_full: AtomicBool::new(false),
-            wanted: AtomicU64::new(0),
+            failed_write_max: AtomicU64::new(0),
             written: Stripes::default(),
             kept: Mutex::new(None),
         }
@@ -341,7 +341,7 @@ impl Reserve {
         match &done {
             Ok(()) => _ = self.written.of(stripe).fetch_add(len, Ordering::Relaxed),
             Err(why) if is_full(why) => {
-                self.wanted.fetch_max(len, Ordering::AcqRel);
+                self.failed_write_max.fetch_max(len, Ordering::AcqRel);
                 self.note_full(why);
             }
             Err(_) => {}
@@ -351,7 +351,7 @@ impl Reserve {
 
     /// The free space that must be left beside the reserve before records are accepted again.
     fn room_needed(&self) -> u64 {
-        ROOM_MIN.max(2 * self.wanted.load(Ordering::Acquire))
+        ROOM_MIN.max(2 * self.failed_write_max.load(Ordering::Acquire))
     }
 
     /// Measures the space for records in this directory.
@@ -374,7 +374,7 @@ impl Reserve {
         if !self.restore(self.room_needed()) {
             return false;
         }
-        self.wanted.store(0, Ordering::Release);
+        self.failed_write_max.store(0, Ordering::Release);
         if self.is_full.swap(false, Ordering::AcqRel) {
             let dir = self.dir.display();
             info!("space is available again in {dir}: accepting records");

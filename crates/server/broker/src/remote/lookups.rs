@@ -66,17 +66,17 @@ impl RemoteReads {
         spawn(dir, self.clone().search(lookup), then, out);
     }
 
-    async fn search(self: Arc<Self>, wanted: RemoteLookup) -> Result<LookupOutcome, Unreadable> {
-        let partition = &wanted.hosted.partition;
+    async fn search(self: Arc<Self>, request: RemoteLookup) -> Result<LookupOutcome, Unreadable> {
+        let partition = &request.hosted.partition;
         loop {
             let log = LogReader::clone(&partition.reader());
             let to = log.local_start();
-            let remote = match wanted.lookup {
+            let remote = match request.lookup {
                 Lookup::Timestamp(time) => self.first_at(partition.id, &log, time, to).await?,
                 _ => self.newest(partition.id, &log, to).await?,
             };
             let outcome =
-                partition.look_up_with(wanted.lookup, wanted.by, wanted.leader_epoch, remote);
+                partition.look_up_with(request.lookup, request.by, request.leader_epoch, remote);
             // Otherwise local retention has deleted a segment that neither search has seen.
             if log.local_start() == to {
                 return Ok(outcome);

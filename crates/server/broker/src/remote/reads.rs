@@ -64,7 +64,7 @@ impl RemoteBatches {
 /// A consumer's read of one partition.
 pub(crate) struct ConsumerRead<'a> {
     pub hosted: &'a Arc<Hosted>,
-    pub wanted: PartitionRead,
+    pub request: PartitionRead,
     /// The most bytes to read from remote storage, apart from the first batch. With 0, nothing is read from there.
     pub remote_bytes_max: u32,
     pub now: Now,
@@ -140,21 +140,21 @@ impl RemoteReads {
         out: &mut Outbox,
     ) -> Result<(ReadResult, Option<RemoteRead>), ReadRefused> {
         loop {
-            let mut result = local(read.wanted)?;
+            let mut result = local(read.request)?;
             let Some(bound) = result.remote_bound else {
                 return Ok((result, None));
             };
             let bytes_max = read
-                .wanted
+                .request
                 .bytes_max
                 .min(read.remote_bytes_max)
                 .min(READ_BYTES_MAX);
-            let has_room = read.remote_bytes_max > 0 && (bytes_max > 0 || read.wanted.at_least_one);
+            let has_room = read.remote_bytes_max > 0 && (bytes_max > 0 || read.request.at_least_one);
             if !has_room || self.is_quota_spent(read.now) {
                 return Ok((result, Some(RemoteRead::Skipped)));
             }
             let range = RecordRange {
-                offset: read.wanted.offset,
+                offset: read.request.offset,
                 bound,
                 bytes_max,
                 at_least_one: true,
@@ -165,13 +165,13 @@ impl RemoteReads {
                     Err(outcome) => return Ok((result, Some(outcome))),
                 };
             if download.batches.is_empty() && end < bound {
-                read.wanted.offset = end; // compaction removed the rest of the segment before it was uploaded
+                read.request.offset = end; // compaction removed the rest of the segment before it was uploaded
                 continue;
             }
             let bytes = whole_batches(
                 &download.batches,
                 bytes_max as usize,
-                read.wanted.at_least_one,
+                read.request.at_least_one,
             );
             if bytes.is_empty() {
                 return Ok((result, Some(RemoteRead::Skipped)));
@@ -221,7 +221,7 @@ impl RemoteReads {
         if storage.is_short_of_memory() {
             self.downloads().drop_unclaimed(now.mono);
             // Each response still gets a small read of one partition.
-            if !read.wanted.at_least_one {
+            if !read.request.at_least_one {
                 return Err(RemoteRead::Skipped);
             }
         }

@@ -16,7 +16,7 @@ use milena_replica::{IsrResult, IsrProposal};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
-use crate::events::ask::Then;
+use crate::events::controller_call::Then;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
@@ -159,7 +159,7 @@ impl InSync {
         self.in_flight = Some((proposals, now.mono + REQUEST_TIMEOUT));
         self.request_number += 1;
         let then = Arc::new(ToInSync(self.request_number));
-        self.broker.view.ask_controller(request, Some(then), out);
+        self.broker.view.call_controller(request, Some(then), out);
     }
 
     fn on_response(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {

@@ -18,7 +18,7 @@ use super::leader::{deliveries_of, readable_to, remote_start_lookup};
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
-use crate::events::share_state::ask_state;
+use crate::events::share_state::request_state;
 use crate::partitions::hosted::Hosted;
 use crate::remote::lookups::LookupOutcome;
 
@@ -68,7 +68,7 @@ impl Shares {
         if let Some(backlog) = known {
             return then(Ok(dated(&hosted, backlog)), out);
         }
-        let asked = ReadState {
+        let data = ReadState {
             partition: of.partition,
             leader_epoch: epoch.0,
         };
@@ -85,7 +85,7 @@ impl Shares {
             }))),
             Err(code) => then(Err(code), out),
         };
-        ask_state::<ReadShareGroupStateRequest>(of, asked, until, then, out);
+        request_state::<ReadShareGroupStateRequest>(of, data, until, then, out);
     }
 }
 

@@ -51,8 +51,8 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
     while records < records_max && at + HEADER_BYTES as u32 <= slice.length {
         let inside = (at - begins) as usize;
         if inside + HEADER_BYTES > window.len() {
-            let wanted = WINDOW_BYTES.min((slice.length - at) as usize);
-            window.resize(wanted, 0);
+            let length = WINDOW_BYTES.min((slice.length - at) as usize);
+            window.resize(length, 0);
             slice
                 .file
                 .read_exact_at(&mut window, slice.position + u64::from(at))?;
@@ -84,7 +84,7 @@ pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result
 
 /// The timestamp of the first record at or after an offset. Returns `None` if the log starts later.
 pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
-    let wanted = PartitionRead {
+    let request = PartitionRead {
         offset: Offset(offset),
         bytes_max: 1,
         at_least_one: true,
@@ -92,7 +92,7 @@ pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
         last_fetched_epoch: -1,
         from: ReadFrom::Consumer(Isolation::ReadUncommitted),
     };
-    let bytes = partition.read(wanted).ok()?.slice?.read().ok()?;
+    let bytes = partition.read(request).ok()?.slice?.read().ok()?;
     let batch = batches(bytes.into()).next()?.ok()?;
     let mut records = batch.scan(Limits::default()).map_while(Result::ok);
     let record = records.find(|record| record.offset.0 >= offset)?;
@@ -109,7 +109,7 @@ pub(super) fn not_before(slice: &FileSlice, scanned: &Scanned, from: i64) -> Vec
     };
     let visible = batches(bytes.into()).zip(&scanned.batches);
     let visible = visible.filter(|(_, known)| !known.is_hidden);
-    let mut asked = Vec::new();
+    let mut delays = Vec::new();
     for batch in visible.map_while(|(batch, _)| batch.ok()) {
         let mut scan = batch.scan(Limits::default());
         let name = NOT_BEFORE.as_bytes();
@@ -118,13 +118,13 @@ pub(super) fn not_before(slice: &FileSlice, scanned: &Scanned, from: i64) -> Vec
                 .as_deref()
                 .and_then(|value| std::str::from_utf8(value).ok());
             let at = value.and_then(|text| text.trim().parse().ok());
-            asked.extend(
+            delays.extend(
                 at.filter(|_| record.offset.0 >= from)
                     .map(|at| (record.offset.0, at)),
             );
         }
     }
-    asked
+    delays
 }
 
 /// The aborted transactions that have not begun yet, and the producers of those that are open.

@@ -26,7 +26,7 @@ use super::waiting_fetch::WaitingFetch;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
-use crate::events::share_state::ask_state;
+use crate::events::share_state::request_state;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::remote::lookups::{LookupOutcome, RemoteLookup};
@@ -221,14 +221,14 @@ impl ShareLeader {
     }
 
     fn read_state(self: &Arc<Self>, now: Now, out: &mut Outbox) {
-        let asked = ReadState {
+        let data = ReadState {
             partition: self.of.partition,
             leader_epoch: self.epoch.0,
         };
         let this = self.clone();
         let then = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
         let until = now.mono + COORDINATOR_TIMEOUT;
-        ask_state::<ReadShareGroupStateRequest>(self.of.clone(), asked, until, then, out);
+        request_state::<ReadShareGroupStateRequest>(self.of.clone(), data, until, then, out);
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -534,7 +534,7 @@ impl ShareLeader {
     }
 
     fn write(self: &Arc<Self>, write: StateWrite, state_epoch: i32, now: Now, out: &mut Outbox) {
-        let asked = WriteState {
+        let data = WriteState {
             partition: self.of.partition,
             state_epoch,
             leader_epoch: self.epoch.0,
@@ -550,7 +550,7 @@ impl ShareLeader {
             leader.post(Event::Written(write.number, error), out);
         };
         let until = now.mono + COORDINATOR_TIMEOUT;
-        ask_state::<WriteShareGroupStateRequest>(self.of.clone(), asked, until, then, out);
+        request_state::<WriteShareGroupStateRequest>(self.of.clone(), data, until, then, out);
     }
 
     /// Reports that the dead letters were written, or can never be written.

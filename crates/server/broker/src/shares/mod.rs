@@ -91,7 +91,7 @@ impl Shares {
         &self,
         group: &Str,
         ids: &[TopicIdPartition],
-        wanted: ShareFetchParameters,
+        parameters: ShareFetchParameters,
         callback: FetchCallback,
         now: Now,
         out: &mut Outbox,
@@ -103,7 +103,7 @@ impl Shares {
                 Err(code) => refused.push((*id, code)),
             }
         }
-        let fetch = WaitingFetch::new(wanted, leaders, refused, callback, self.waiting.clone());
+        let fetch = WaitingFetch::new(parameters, leaders, refused, callback, self.waiting.clone());
         fetch.go(now, out);
     }
 

@@ -67,7 +67,7 @@ pub(crate) type FetchCallback = Box<dyn FnOnce(ShareFetchResult, Now, &mut Outbo
 
 /// A fetch in progress. It waits in the queue of each of its share partitions, and is parked until its deadline.
 pub(crate) struct WaitingFetch {
-    wanted: ShareFetchParameters,
+    parameters: ShareFetchParameters,
     /// The share partitions that this broker leads, in the order in which they are read.
     leaders: Vec<Arc<ShareLeader>>,
     refused: Vec<(TopicIdPartition, ErrorCode)>,
@@ -81,7 +81,7 @@ struct Expired(Arc<WaitingFetch>);
 
 impl std::fmt::Debug for Expired {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the end of a fetch of {}", self.0.wanted.member)
+        write!(f, "the end of a fetch of {}", self.0.parameters.member)
     }
 }
 
@@ -114,14 +114,14 @@ impl Parked for Deadline {
 
 impl WaitingFetch {
     pub fn new(
-        wanted: ShareFetchParameters,
+        parameters: ShareFetchParameters,
         leaders: Vec<Arc<ShareLeader>>,
         refused: Vec<(TopicIdPartition, ErrorCode)>,
         callback: FetchCallback,
         waiting: Arc<Waiting>,
     ) -> Arc<WaitingFetch> {
         Arc::new(WaitingFetch {
-            wanted,
+            parameters,
             leaders,
             refused,
             callback: Mutex::new(Some(callback)),
@@ -139,7 +139,7 @@ impl WaitingFetch {
             self.refusals()
         };
         let has_any = !found.got.is_empty() || !found.refused.is_empty();
-        if has_any || self.wanted.deadline <= now.mono || self.wanted.records_max <= 0 {
+        if has_any || self.parameters.deadline <= now.mono || self.parameters.records_max <= 0 {
             return self.reply(found, now, out);
         }
         self.wait(&before, out);
@@ -151,11 +151,11 @@ impl WaitingFetch {
 
     /// Parks the fetch. If a partition has changed since the last attempt, a retry is scheduled.
     fn wait(self: Arc<Self>, before: &[u64], out: &mut Outbox) {
-        let of = Some(self.wanted.connection);
+        let of = Some(self.parameters.connection);
         let deadline = Arc::new(Deadline(self.clone()));
         let id = self
             .waiting
-            .leave(deadline, of, Vec::new(), self.wanted.deadline, out);
+            .leave(deadline, of, Vec::new(), self.parameters.deadline, out);
         self.parked.set(id).expect("a fetch is parked once");
         for (leader, before) in self.leaders.iter().zip(before) {
             leader.enqueue(&self);
@@ -183,9 +183,9 @@ impl WaitingFetch {
         };
         let again = WaitingFetch::new(
             ShareFetchParameters {
-                caller: self.wanted.caller.clone(),
-                member: self.wanted.member.clone(),
-                ..self.wanted
+                caller: self.parameters.caller.clone(),
+                member: self.parameters.member.clone(),
+                ..self.parameters
             },
             self.leaders.clone(),
             self.refused.clone(),
@@ -213,7 +213,7 @@ impl WaitingFetch {
 
     /// Whether at least `min_bytes` are available.
     fn has_min_bytes(&self, now: Now) -> bool {
-        if self.wanted.min_bytes <= 1 {
+        if self.parameters.min_bytes <= 1 {
             return true;
         }
         let mut bytes = 0;
@@ -229,7 +229,7 @@ impl WaitingFetch {
             };
             let read = permit.read(
                 &leader.hosted.partition,
-                self.wanted(leader, offset, bytes, from),
+                self.partition_read(leader, offset, bytes, from),
             );
             if read.as_ref().is_ok_and(|read| read.remote_bound.is_some()) {
                 return true;
@@ -237,15 +237,15 @@ impl WaitingFetch {
             let slice = read.ok().and_then(|read| read.slice);
             bytes += slice.map_or(0, |slice| slice.length as usize);
         }
-        bytes >= self.wanted.min_bytes
+        bytes >= self.parameters.min_bytes
     }
 
     fn permit<'a>(&'a self, leader: &'a ShareLeader) -> Result<ReadPermit<'a>, ErrorCode> {
         let topic = &leader.hosted.partition.name.topic;
-        ReadPermit::for_share_consumer(&self.wanted.caller, &leader.of.group, topic)
+        ReadPermit::for_share_consumer(&self.parameters.caller, &leader.of.group, topic)
     }
 
-    fn wanted(
+    fn partition_read(
         &self,
         leader: &ShareLeader,
         offset: i64,
@@ -254,7 +254,7 @@ impl WaitingFetch {
     ) -> PartitionRead {
         PartitionRead {
             offset: Offset(offset),
-            bytes_max: self.wanted.max_bytes.saturating_sub(taken) as u32,
+            bytes_max: self.parameters.max_bytes.saturating_sub(taken) as u32,
             at_least_one: taken == 0,
             current_leader_epoch: leader.epoch.0,
             last_fetched_epoch: -1,
@@ -266,17 +266,17 @@ impl WaitingFetch {
     fn read(
         permit: ReadPermit<'_>,
         leader: &ShareLeader,
-        wanted: PartitionRead,
+        request: PartitionRead,
         now: Now,
         out: &mut Outbox,
     ) -> Result<(ReadResult, Option<ReadKey>), ReadRefused> {
         let read = ConsumerRead {
             hosted: &leader.hosted,
-            wanted,
+            request,
             remote_bytes_max: REMOTE_BYTES_MAX,
             now,
         };
-        let local = |wanted| permit.read(&leader.hosted.partition, wanted);
+        let local = |request| permit.read(&leader.hosted.partition, request);
         let (mut result, remote) = leader.remote().read(read, local, out)?;
         let Some(RemoteRead::Records(batches)) = remote else {
             return Ok((result, None));
@@ -290,8 +290,8 @@ impl WaitingFetch {
         let mut found = self.refusals();
         let (mut records, mut bytes) = (0, 0);
         for leader in &self.leaders {
-            let left = self.wanted.records_max - records;
-            if left <= 0 || (bytes > 0 && bytes >= self.wanted.max_bytes) {
+            let left = self.parameters.records_max - records;
+            if left <= 0 || (bytes > 0 && bytes >= self.parameters.max_bytes) {
                 break;
             }
             let permit = match self.permit(leader) {
@@ -309,7 +309,7 @@ impl WaitingFetch {
                 }
                 // A failed remote read is reported only at the deadline, so that the member does not retry in a busy loop.
                 Ok(None)
-                    if self.wanted.deadline <= now.mono
+                    if self.parameters.deadline <= now.mono
                         && leader.hosted.partition.reader().is_tiered() =>
                 {
                     let failure = leader.remote().recent_failure(leader.id, now);
@@ -345,8 +345,8 @@ impl WaitingFetch {
             let Some(from) = next.flatten() else {
                 return Ok(None);
             };
-            let wanted = self.wanted(leader, from, taken, rules.read_from());
-            let (read, remote) = match WaitingFetch::read(permit, leader, wanted, now, out) {
+            let request = self.partition_read(leader, from, taken, rules.read_from());
+            let (read, remote) = match WaitingFetch::read(permit, leader, request, now, out) {
                 Ok(read) => read,
                 // The log has just been trimmed, or is shorter than it was under an earlier leader.
                 Err(ReadRefused::Code(ErrorCode::OffsetOutOfRange)) => return Ok(None),
@@ -389,10 +389,10 @@ impl WaitingFetch {
     ) -> Result<Option<(AcquiredSlice, i64)>, ErrorCode> {
         let scanned = scan(read, from, scan_max).map_err(|_| ErrorCode::CorruptMessage)?;
         let request = AcquireRequest {
-            member: &self.wanted.member,
+            member: &self.parameters.member,
             records_max,
-            batch_size: self.wanted.batch_size,
-            is_strict: self.wanted.is_strict,
+            batch_size: self.parameters.batch_size,
+            is_strict: self.parameters.is_strict,
         };
         let longest = rules.deliveries.delays.not_before_max;
         let held_back = match (&read.slice, longest.is_zero()) {

@@ -622,8 +622,8 @@ fn transactions(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> Transa
     };
     let options = TransactionsOptions {
         load_bytes: config.int("transaction.state.log.load.buffer.size").max(1) as u32,
-        ask_again_after: config.millis("add.partitions.to.txn.retry.backoff.ms"),
-        ask_again_until: config.millis("add.partitions.to.txn.retry.backoff.max.ms"),
+        verification_backoff: config.millis("add.partitions.to.txn.retry.backoff.ms"),
+        verification_timeout: config.millis("add.partitions.to.txn.retry.backoff.max.ms"),
         send_again_after: MARKER_RETRY,
     };
     Transactions::new(broker.clone(), txn, options, prng.fork())

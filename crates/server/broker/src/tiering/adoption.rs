@@ -18,7 +18,7 @@ use tracing::info;
 
 use super::Manager;
 use crate::counts::tiering::Activity;
-use crate::events::ask::Then;
+use crate::events::controller_call::Then;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
@@ -127,7 +127,7 @@ impl Manager {
         }
         self.broker
             .view
-            .ask_controller(recording_of(id), Some(refusal), out);
+            .call_controller(recording_of(id), Some(refusal), out);
     }
 }
 

@@ -17,7 +17,7 @@ use milena_tiered::RemoteStorage;
 use super::health::BackupReporter;
 use crate::broker::Broker;
 use crate::counts::backup::BackupState;
-use crate::events::ask::Ask;
+use crate::events::controller_call::ControllerCall;
 use crate::events::mailbox::Post;
 use crate::events::metadata::ToControllerEvent;
 
@@ -105,8 +105,8 @@ impl Host for ThisBroker {
             }],
             validate_only: false,
         };
-        let ask = Box::new(Ask::own(request, None));
-        (self.post)(ToControllerEvent::Ask(ask).into());
+        let call = Box::new(ControllerCall::own(request, None));
+        (self.post)(ToControllerEvent::Call(call).into());
     }
 
     fn report(&self, result: Result<(), Error>) {

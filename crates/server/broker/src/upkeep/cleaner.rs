@@ -265,11 +265,11 @@ impl Cleaner {
             return;
         };
         let hosted = self.broker.partitions.hosted(job.id);
-        let is_wanted = hosted.is_some_and(|hosted| Arc::ptr_eq(&hosted, &job.hosted))
+        let is_still_cleanable = hosted.is_some_and(|hosted| Arc::ptr_eq(&hosted, &job.hosted))
             && job.hosted.future().is_none()
             && job.hosted.rules().check.compacted;
         job.steps += 1;
-        let stepped = if is_wanted {
+        let stepped = if is_still_cleanable {
             job.cleaning.step()
         } else {
             Err(CleanError::Gone)

@@ -10,7 +10,7 @@ use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{CreateTopicsRequest, Str};
 use tracing::warn;
 
-use crate::events::ask::Then;
+use crate::events::controller_call::Then;
 use crate::events::reply::Outbox;
 use crate::view::settings::Settings;
 use crate::view::{View, topics};
@@ -20,11 +20,11 @@ const TIMEOUT_MS: i32 = 30_000;
 /// The CreateTopics request for these names, or `None` if creation is disabled or was requested recently. Internal
 /// topics are created even if `auto.create.topics.enable` is false.
 pub(crate) fn creation(view: &View, names: &[Str], now: Now) -> Option<CreateTopicsRequest> {
-    let wanted = names
+    let topics = names
         .iter()
         .filter(|name| view.settings.auto_create_topics || topics::is_internal(name));
-    let wanted = wanted.map(|name| creatable(&view.settings, name));
-    creation_of(view, wanted, now)
+    let topics = topics.map(|name| creatable(&view.settings, name));
+    creation_of(view, topics, now)
 }
 
 /// The CreateTopics request for the topics that were not requested recently, or `None` if there are none.
@@ -48,7 +48,7 @@ pub(crate) fn creation_of(
 pub(crate) fn create_internal(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
     if let Some(request) = creation(view, &[name.into()], now) {
         let then = Arc::new(InternalTopic(view.clone()));
-        view.ask_controller(request, Some(then), out);
+        view.call_controller(request, Some(then), out);
     }
 }
 

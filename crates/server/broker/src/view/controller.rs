@@ -9,7 +9,7 @@ use milena_controller::ControllerRequest;
 
 use super::View;
 use super::settings::Settings;
-use crate::events::ask::{Ask, Then};
+use crate::events::controller_call::{ControllerCall, Then};
 use crate::events::mailbox::Post;
 use crate::events::metadata::{QuorumEvent, ToControllerEvent};
 use crate::events::peers::{Lane, PeerAddress};
@@ -17,24 +17,24 @@ use crate::events::reply::Outbox;
 
 impl View {
     /// Sends a request to the local or remote active controller on this node's own behalf.
-    pub(crate) fn ask_controller(
+    pub(crate) fn call_controller(
         &self,
         request: impl Into<ControllerRequest>,
         then: Option<Arc<dyn Then>>,
         out: &mut Outbox,
     ) {
-        let ask = Box::new(Ask::own(request, then));
-        out.posts.push(self.route(ask));
+        let call = Box::new(ControllerCall::own(request, then));
+        out.posts.push(self.route(call));
     }
 
     /// Routes to the quorum mailbox if the active controller appears to be local, and otherwise to the controller
     /// channel. A request that may not be forwarded always stays local.
-    pub(crate) fn route(&self, ask: Box<Ask>) -> Post {
+    pub(crate) fn route(&self, call: Box<ControllerCall>) -> Post {
         let here = self.active_controller() == self.node().0;
-        if here || !ask.travels {
-            Post::Quorum(QuorumEvent::Ask(ask))
+        if here || !call.travels {
+            Post::Quorum(QuorumEvent::Call(call))
         } else {
-            Post::ToController(ToControllerEvent::Ask(ask))
+            Post::ToController(ToControllerEvent::Call(call))
         }
     }
 

@@ -8,13 +8,13 @@ use milena_base::{Instant, Now};
 use milena_protocol::Str;
 
 /// A creation is not requested again within this time.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const TOPICS_MAX: usize = 10_000;
 
 /// The topics that were requested but have not appeared in the metadata yet.
 #[derive(Default)]
 pub(crate) struct Creations {
-    asked: Mutex<BTreeMap<Str, Instant>>,
+    requested: Mutex<BTreeMap<Str, Instant>>,
     /// The creation errors of internal topics and streams topics.
     refused: Mutex<BTreeMap<Str, String>>,
 }
@@ -22,7 +22,7 @@ pub(crate) struct Creations {
 impl Creations {
     /// Records a creation request. Returns false if one was made recently.
     pub fn begin(&self, name: &Str, now: Now) -> bool {
-        let mut all = self.asked.lock().expect("no panic while held");
+        let mut all = self.requested.lock().expect("no panic while held");
         if all.len() >= TOPICS_MAX || all.contains_key(name) {
             return false;
         }
@@ -32,8 +32,8 @@ impl Creations {
 
     /// Expires old requests, so that they can be repeated.
     pub fn forget(&self, now: Now) {
-        let mut all = self.asked.lock().expect("no panic while held");
-        all.retain(|_, asked_at| now.mono.since(*asked_at) < ASK_AGAIN_AFTER);
+        let mut all = self.requested.lock().expect("no panic while held");
+        all.retain(|_, requested_at| now.mono.since(*requested_at) < RETRY_INTERVAL);
     }
 
     /// Records a creation error, and returns whether it is new.

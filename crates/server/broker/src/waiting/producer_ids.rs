@@ -9,7 +9,7 @@ use milena_base::ErrorCode;
 use milena_controller::ControllerResponse;
 use milena_protocol::{AllocateProducerIdsRequest, InitProducerIdResponse};
 
-use crate::events::ask::Then;
+use crate::events::controller_call::Then;
 use crate::events::coordinators::TxnEvent;
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::view::View;
@@ -22,7 +22,7 @@ const WAITING_MAX: usize = 10_000;
 struct Block {
     next: i64,
     end: i64,
-    asked: bool,
+    is_requested: bool,
     waiting: VecDeque<ReplyTo>,
     /// The transaction coordinator waits for the next block.
     coordinator_waits: bool,
@@ -63,13 +63,13 @@ impl ProducerIds {
     }
 
     /// Requests the next block from the controller, unless a request is in flight.
-    fn ask(self: &Arc<Self>, block: &mut Block, out: &mut Outbox) {
-        if !std::mem::replace(&mut block.asked, true) {
+    fn request_block(self: &Arc<Self>, block: &mut Block, out: &mut Outbox) {
+        if !std::mem::replace(&mut block.is_requested, true) {
             let request = AllocateProducerIdsRequest {
                 broker_id: self.view.node().0,
                 broker_epoch: self.view.broker_epoch(),
             };
-            self.view.ask_controller(request, Some(self.clone()), out);
+            self.view.call_controller(request, Some(self.clone()), out);
         }
     }
 
@@ -80,7 +80,7 @@ impl ProducerIds {
         let are_there = block.next < block.end;
         if !are_there {
             block.coordinator_waits = true;
-            self.ask(&mut block, out);
+            self.request_block(&mut block, out);
         }
         are_there
     }
@@ -95,7 +95,7 @@ impl ProducerIds {
             return out.reply(to, &refused(ErrorCode::CoordinatorLoadInProgress));
         }
         block.waiting.push_back(to);
-        self.ask(&mut block, out);
+        self.request_block(&mut block, out);
     }
 }
 
@@ -113,7 +113,7 @@ impl Then for ProducerIds {
             return;
         };
         let mut block = self.block();
-        block.asked = false;
+        block.is_requested = false;
         if std::mem::take(&mut block.coordinator_waits) {
             out.post(TxnEvent::ProducerIds);
         }
@@ -128,7 +128,7 @@ impl Then for ProducerIds {
         block.end = response.producer_id_start + i64::from(response.producer_id_len);
         while let Some(&to) = block.waiting.front() {
             let Some(id) = block.take() else {
-                return self.ask(&mut block, out);
+                return self.request_block(&mut block, out);
             };
             out.reply(to, &granted(id));
             block.waiting.pop_front();

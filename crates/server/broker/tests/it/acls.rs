@@ -29,7 +29,7 @@ fn start_with(more: &str) -> Lone {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(ask(&mut lone, &request).topics[0].error_code, 0);
+    assert_eq!(send(&mut lone, &request).topics[0].error_code, 0);
     lone
 }
 
@@ -38,9 +38,9 @@ fn be(lone: &mut Lone, name: &str) {
     lone.principal = Some(Principal::user(name));
 }
 
-fn ask<R: Request>(lone: &mut Lone, request: &R) -> R::Response {
+fn send<R: Request>(lone: &mut Lone, request: &R) -> R::Response {
     let on = lone.connect();
-    lone.ask(on, R::API_KEY.max_version(), request)
+    lone.request(on, R::API_KEY.max_version(), request)
 }
 
 fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
@@ -66,7 +66,7 @@ fn topic_code(lone: &mut Lone) -> i16 {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    ask(lone, &request).topics[0].error_code
+    send(lone, &request).topics[0].error_code
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_topic_without_acls_may_be_open_to_everyone() {
     assert_eq!(topic_code(&mut lone), 0);
     be(&mut lone, "root");
     let creations = vec![allow_reading("User:alice")];
-    ask(&mut lone, &CreateAclsRequest { creations });
+    send(&mut lone, &CreateAclsRequest { creations });
     assert_eq!(topic_code(&mut lone), TopicAuthorizationFailed.code());
 }
 
@@ -86,14 +86,14 @@ fn an_acl_grants_access_until_it_is_deleted() {
     assert_eq!(topic_code(&mut lone), refused);
     let creations = vec![allow_reading("User:bob")];
     let request = CreateAclsRequest { creations };
-    let code = ask(&mut lone, &request).results[0].error_code;
+    let code = send(&mut lone, &request).results[0].error_code;
     assert_eq!(
         code,
         ClusterAuthorizationFailed.code(),
         "not by bob himself"
     );
     be(&mut lone, "root");
-    assert_eq!(ask(&mut lone, &request).results[0].error_code, 0);
+    assert_eq!(send(&mut lone, &request).results[0].error_code, 0);
     assert_eq!(topic_code(&mut lone), 0);
 
     be(&mut lone, "root");
@@ -106,7 +106,7 @@ fn an_acl_grants_access_until_it_is_deleted() {
         principal_filter: None,
         host_filter: None,
     };
-    let found = ask(&mut lone, &all).resources;
+    let found = send(&mut lone, &all).resources;
     assert_eq!((found.len(), &*found[0].acls[0].principal), (1, "User:bob"));
     let filter = delete_acls_request::DeleteAclsFilter {
         resource_type_filter: ResourceType::Topic.code(),
@@ -120,9 +120,9 @@ fn an_acl_grants_access_until_it_is_deleted() {
     let request = DeleteAclsRequest {
         filters: vec![filter],
     };
-    let deleted = &ask(&mut lone, &request).filter_results[0];
+    let deleted = &send(&mut lone, &request).filter_results[0];
     assert_eq!((deleted.error_code, deleted.matching_acls.len()), (0, 1));
-    assert!(ask(&mut lone, &all).resources.is_empty());
+    assert!(send(&mut lone, &all).resources.is_empty());
     assert_eq!(topic_code(&mut lone), refused);
 }
 
@@ -150,7 +150,7 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
             resources: vec![broker],
             ..Default::default()
         };
-        let response = ask(&mut lone, &request).responses.remove(0);
+        let response = send(&mut lone, &request).responses.remove(0);
         (
             response.error_code,
             response.error_message.unwrap_or_default().to_string(),
@@ -184,7 +184,7 @@ fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Re
     };
     be(lone, "root");
     lone.listener = CONTROLLERS;
-    let response = ask(lone, &envelope);
+    let response = send(lone, &envelope);
     lone.listener = 0;
     assert_eq!(response.error_code, 0);
     let bytes = response.response_data.expect("an answer");

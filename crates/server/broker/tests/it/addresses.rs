@@ -14,10 +14,10 @@ const EVERYWHERE: &str =
 fn told(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
     lone.arrived_at = arrived_at.parse::<IpAddr>().unwrap();
     let on = lone.connect();
-    let response = lone.ask(on, 12, &MetadataRequest::default());
+    let response = lone.request(on, 12, &MetadataRequest::default());
     let mine = response.brokers.iter().find(|broker| broker.node_id == 1);
     let mine = mine.expect("it names itself");
-    let cluster = lone.ask(on, 1, &DescribeClusterRequest::default());
+    let cluster = lone.request(on, 1, &DescribeClusterRequest::default());
     let also = cluster.brokers.iter().find(|broker| broker.broker_id == 1);
     let also = also.expect("it names itself");
     vec![
@@ -36,9 +36,9 @@ fn a_single_node_advertises_the_address_that_the_client_connected_to() {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
     };
-    lone.ask(on, 4, &request);
+    lone.request(on, 4, &request);
     lone.pass(5_000);
-    let found = lone.ask(on, 4, &request);
+    let found = lone.request(on, 4, &request);
     assert_eq!(found.coordinators[0].host, "::1", "{found:?}");
 
     // From now on, all brokers must advertise the same address for this one.

@@ -49,7 +49,7 @@ fn add_replica(lone: &mut Lone, replicas: [i32; 2]) {
     };
     let on = lone.connect();
     assert_eq!(
-        lone.ask(on, 0, &request).responses[0].partitions[0].error_code,
+        lone.request(on, 0, &request).responses[0].partitions[0].error_code,
         0
     );
     lone.pass(100);
@@ -176,7 +176,7 @@ fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
     let on = lone.connect();
     let open = |lone: &mut Lone, replica_id| {
-        lone.ask(on, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
+        lone.request(on, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
             .session_id
     };
     let consumer = open(&mut lone, CONSUMER);
@@ -185,7 +185,7 @@ fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
     assert_eq!(open(&mut lone, OTHER), 0);
     lone.authorizer = None;
     assert_ne!(open(&mut lone, OTHER), 0);
-    let evicted = lone.ask(on, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
+    let evicted = lone.request(on, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
     assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
     assert_eq!(open(&mut lone, CONSUMER), 0);
 }
@@ -224,7 +224,7 @@ fn produce_to_each(lone: &mut Lone, partitions: i32) {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 9, &request);
+    let response = lone.request(on, 9, &request);
     assert!(
         response.responses[0]
             .partition_responses
@@ -242,7 +242,7 @@ fn catch_up(lone: &mut Lone, replica_id: i32, partitions: i32) -> (Vec<i32>, usi
     let mut offsets = vec![0; partitions as usize];
     let mut positions: Vec<_> = (0..partitions).map(|partition| (partition, 0)).collect();
     for epoch in 0..partitions / 2 {
-        let response = lone.ask(
+        let response = lone.request(
             on,
             VERSION,
             &fetch(replica_id, (session_id, epoch), &positions),
@@ -319,10 +319,10 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
                 .is_some_and(|records| !records.is_empty())
         })
     };
-    let first = lone.ask(on, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
+    let first = lone.request(on, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
     assert!(has_records(&first));
     let next = |lone: &mut Lone, epoch, positions: &[(i32, i64)]| {
-        has_records(&lone.ask(
+        has_records(&lone.request(
             on,
             VERSION,
             &fetch(OTHER, (first.session_id, epoch), positions),

@@ -46,7 +46,7 @@ fn create_wide(
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 7, &request);
+    let response = lone.request(on, 7, &request);
     lone.pass(100);
     response.topics[0].error_code
 }
@@ -80,7 +80,7 @@ fn write_to(lone: &mut Lone, topic: &'static str, index: i32, records: usize) ->
             }],
             ..Default::default()
         };
-        let response = lone.ask(on, 12, &request);
+        let response = lone.request(on, 12, &request);
         response.responses[0].partition_responses[0].error_code == 0
     })
 }
@@ -92,7 +92,7 @@ fn delete(lone: &mut Lone, topic: &'static str) {
         ..Default::default()
     };
     let on = lone.connect();
-    assert_eq!(lone.ask(on, 5, &request).responses[0].error_code, 0);
+    assert_eq!(lone.request(on, 5, &request).responses[0].error_code, 0);
     lone.pass(100);
 }
 
@@ -110,7 +110,7 @@ fn begin(lone: &mut Lone, topic: &'static str) -> i64 {
         ..Default::default()
     };
     let on = lone.connect();
-    lone.ask(on, 7, &request).topics[0].partitions[0].offset
+    lone.request(on, 7, &request).topics[0].partitions[0].offset
 }
 
 /// Sets or deletes `retention.on.full`, and returns the error code.
@@ -129,7 +129,7 @@ fn set(lone: &mut Lone, topic: &'static str, value: Option<&str>) -> i16 {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 1, &request);
+    let response = lone.request(on, 1, &request);
     assert_eq!(response.responses.len(), 1, "{response:?}");
     lone.pass(100);
     response.responses[0].error_code
@@ -146,7 +146,7 @@ fn shown(lone: &mut Lone, topic: &'static str) -> Option<String> {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 4, &request);
+    let response = lone.request(on, 4, &request);
     let config = response.results[0].configs.first()?;
     config.value.as_ref().map(Str::to_string)
 }
@@ -329,7 +329,7 @@ fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
             ..Default::default()
         };
         let on = lone.connect();
-        lone.ask(on, 7, &request).error_code
+        lone.request(on, 7, &request).error_code
     };
     let internal = "/data/__consumer_offsets-0";
     sim.fail(Op::CreateDir, internal, ErrorKind::StorageFull, u32::MAX);
@@ -338,7 +338,7 @@ fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
         ..Default::default()
     };
     let on = lone.connect();
-    lone.ask(on, 6, &find);
+    lone.request(on, 6, &find);
     lone.pass(3_000);
     assert_ne!(fetch_offsets(&mut lone), 0);
     sim.heal();
@@ -375,7 +375,7 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
             ..Default::default()
         };
         let on = lone.connect();
-        assert_eq!(lone.ask(on, 7, &request).topics[0].error_code, 0);
+        assert_eq!(lone.request(on, 7, &request).topics[0].error_code, 0);
         lone.pass(61_000);
         let partitions = &lone.parts.broker.partitions;
         assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");

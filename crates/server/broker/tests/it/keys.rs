@@ -52,7 +52,7 @@ pub fn register_other(lone: &mut Lone, serves: bool) {
     };
     lone.listener = CONTROLLERS;
     let on = lone.connect();
-    let registered = lone.ask(on, 4, &registration);
+    let registered = lone.request(on, 4, &registration);
     assert_eq!(registered.error_code, 0);
     if serves {
         let heartbeat = BrokerHeartbeatRequest {
@@ -61,7 +61,7 @@ pub fn register_other(lone: &mut Lone, serves: bool) {
             current_metadata_offset: registered.broker_epoch,
             ..Default::default()
         };
-        assert!(!lone.ask(on, 1, &heartbeat).is_fenced);
+        assert!(!lone.request(on, 1, &heartbeat).is_fenced);
     }
     lone.listener = BROKERS;
 }
@@ -84,7 +84,7 @@ pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas:
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 7, &request);
+    let response = lone.request(on, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     lone.pass(100);
 }
@@ -111,15 +111,15 @@ pub fn set(
         }],
         ..Default::default()
     };
-    let response = lone.ask(on, 1, &request);
+    let response = lone.request(on, 1, &request);
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Sends a request, and returns the response and its latency in milliseconds.
 pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
-    let (on, asked) = (lone.connect(), lone.now);
-    let response = lone.ask(on, version, request);
-    (response, lone.now.mono.since(asked.mono).as_millis())
+    let (on, sent_at) = (lone.connect(), lone.now);
+    let response = lone.request(on, version, request);
+    (response, lone.now.mono.since(sent_at.mono).as_millis())
 }
 
 /// Decodes a request to another node.
@@ -145,7 +145,7 @@ pub fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
 }
 
 #[test]
-fn leaders_are_asked_for_copies_as_the_keys_say() {
+fn replica_fetches_follow_the_replica_fetch_configs() {
     let keys = "
 replica.fetch.min.bytes=7
 replica.fetch.wait.max.ms=70
@@ -205,7 +205,7 @@ pub fn fetched(response: &FetchResponse) -> RawResponse {
 }
 
 #[test]
-fn other_voters_are_asked_as_the_keys_say() {
+fn raft_requests_follow_the_quorum_configs() {
     let keys = "
 controller.quorum.voters=1@n1:9093,2@n2:9093,3@n3:9093
 controller.quorum.fetch.max.bytes=1111
@@ -230,7 +230,7 @@ controller.quorum.election.backoff.max.ms=800
         }],
         ..Default::default()
     };
-    lone.ask(on, 0, &request);
+    lone.request(on, 0, &request);
     lone.pass(100);
     let (_, time_limit, fetch) = sent(&lone, ApiKey::Fetch)[0];
     assert_eq!(
@@ -257,7 +257,7 @@ controller.quorum.election.backoff.max.ms=800
     };
     lone.forget();
     let told = lone.now.mono.as_millis();
-    lone.ask(on, 0, &request);
+    lone.request(on, 0, &request);
     lone.pass(500);
     assert_eq!(sent(&lone, ApiKey::Vote)[0].0 - told, 400);
 }
@@ -373,14 +373,14 @@ add.partitions.to.txn.retry.backoff.max.ms=700
         }],
         ..Default::default()
     };
-    lone.ask(on, 3, &request);
+    lone.request(on, 3, &request);
     let request = EndTxnRequest {
         transactional_id: name.clone(),
         producer_id: id,
         producer_epoch: epoch,
         committed: true,
     };
-    let ended = lone.ask(on, 5, &request);
+    let ended = lone.request(on, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
     let (response, took) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
@@ -458,7 +458,7 @@ replication.quota.window.size.seconds=2
         "1000".into(),
     );
     let producer = init(&mut lone, on, None);
-    let produced = lone.ask(on, 9, &first_batch(None, producer, &[0; 5000]));
+    let produced = lone.request(on, 9, &first_batch(None, producer, &[0; 5000]));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
     let copied = |lone: &mut Lone| {
         let request = FetchRequest {
@@ -497,7 +497,7 @@ fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
         create_at(&mut lone, TOPIC, 1, &[1]);
         let on = lone.connect();
         let producer = init(&mut lone, on, None);
-        lone.ask(on, 9, &first_batch(None, producer, b"value"));
+        lone.request(on, 9, &first_batch(None, producer, b"value"));
         let recovery_point = |lone: &Lone| {
             let open = lone.parts.broker.partitions.all_open();
             let (_, hosted) = open
@@ -614,6 +614,6 @@ fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
 fn a_client_is_told_how_large_its_metrics_may_be() {
     let mut lone = Lone::start("telemetry.max.bytes=700\n");
     let on = lone.connect();
-    let told = lone.ask(on, 0, &GetTelemetrySubscriptionsRequest::default());
+    let told = lone.request(on, 0, &GetTelemetrySubscriptionsRequest::default());
     assert_eq!((told.error_code, told.telemetry_max_bytes), (0, 700));
 }

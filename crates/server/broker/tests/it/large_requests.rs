@@ -22,19 +22,19 @@ fn start(partitions: i32) -> Lone {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(ask(&mut lone, 7, &create).topics[0].error_code, 0);
+    assert_eq!(send(&mut lone, 7, &create).topics[0].error_code, 0);
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
     };
-    ask(&mut lone, 6, &find);
+    send(&mut lone, 6, &find);
     lone.pass(1000);
     lone
 }
 
-fn ask<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
+fn send<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
     let on = lone.connect();
-    lone.ask(on, version, request)
+    lone.request(on, version, request)
 }
 
 fn unknown_names() -> impl Iterator<Item = Str> {
@@ -53,7 +53,7 @@ fn metadata_describes_a_repeated_topic_only_once() {
         topics: Some(vec![topic; REPEATS]),
         ..Default::default()
     };
-    let peak = peak_memory(|| assert_eq!(ask(&mut lone, 12, &request).topics.len(), 1));
+    let peak = peak_memory(|| assert_eq!(send(&mut lone, 12, &request).topics.len(), 1));
     assert!(
         peak.allocations < REPEATS as u64,
         "{} allocations",
@@ -75,7 +75,7 @@ fn offset_commit_joins_the_results_of_a_repeated_topic() {
         topics: topics.collect(),
         ..Default::default()
     };
-    let topics = ask(&mut lone, 8, &request).topics;
+    let topics = send(&mut lone, 8, &request).topics;
     let (known, unknown) = topics.split_last().unwrap();
     assert_eq!((&*known.name, known.partitions.len()), ("t", ELEMENTS));
     assert!(
@@ -97,7 +97,7 @@ fn write_txn_markers_returns_each_topic_once() {
         topics: topics.collect(),
         ..Default::default()
     }];
-    let response = ask(&mut lone, 1, &WriteTxnMarkersRequest { markers });
+    let response = send(&mut lone, 1, &WriteTxnMarkersRequest { markers });
     let topics = &response.markers[0].topics;
     assert!(
         topics
@@ -124,7 +124,7 @@ fn a_repeated_milena_key_is_rejected() {
         }],
         ..Default::default()
     };
-    let responses = ask(&mut lone, 1, &request).responses;
+    let responses = send(&mut lone, 1, &request).responses;
     let codes: Vec<i16> = responses
         .iter()
         .map(|response| response.error_code)

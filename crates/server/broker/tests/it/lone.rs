@@ -327,7 +327,7 @@ impl Lone {
     }
 
     /// Sends a request and waits for its response.
-    pub fn ask<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> R::Response {
+    pub fn request<R: Request>(&mut self, on: ConnectionId, version: i16, request: &R) -> R::Response {
         let sequence = self.send(on, version, request);
         for _ in 0..RESPONSE_MS_MAX {
             if let Some(response) = self.response::<R>(on, sequence, version) {

@@ -122,9 +122,9 @@ pub fn make_coordinators(lone: &mut Lone, on: ConnectionId) {
             coordinator_keys: vec!["first".into()],
             ..Default::default()
         };
-        lone.ask(on, 4, &request);
+        lone.request(on, 4, &request);
         lone.pass(5000);
-        assert_eq!(lone.ask(on, 4, &request).coordinators[0].error_code, 0);
+        assert_eq!(lone.request(on, 4, &request).coordinators[0].error_code, 0);
     }
 }
 
@@ -138,12 +138,12 @@ pub fn create(lone: &mut Lone, on: ConnectionId, name: &str) {
         }],
         ..Default::default()
     };
-    let response = lone.ask(on, 7, &request);
+    let response = lone.request(on, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
 fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
-    let wanted = |partition| FetchPartition {
+    let fetch_partition = |partition| FetchPartition {
         partition,
         partition_max_bytes: 1000,
         ..Default::default()
@@ -152,7 +152,7 @@ fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
         session_epoch: 0,
         topics: vec![FetchTopic {
             topic: TOPIC.into(),
-            partitions: partitions.map(wanted).collect(),
+            partitions: partitions.map(fetch_partition).collect(),
             ..Default::default()
         }],
         ..Default::default()
@@ -161,12 +161,12 @@ fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
 
 fn fetch_unknown(lone: &mut Lone, on: ConnectionId, number: u64) {
     let first = number as i32 * 10 + 1;
-    let response = lone.ask(on, 11, &fetch(first..first + 10));
+    let response = lone.request(on, 11, &fetch(first..first + 10));
     assert_eq!(response.responses[0].partitions[0].error_code, 3);
 }
 
 fn fetch_known(lone: &mut Lone, on: ConnectionId, _: u64) {
-    lone.ask(on, 11, &fetch(0..1));
+    lone.request(on, 11, &fetch(0..1));
 }
 
 fn fetch_for_ever(lone: &mut Lone, on: ConnectionId, _: u64) {
@@ -190,12 +190,12 @@ fn join(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let told = lone.ask(on, 5, &request);
+    let told = lone.request(on, 5, &request);
     let again = JoinGroupRequest {
         member_id: told.member_id,
         ..request
     };
-    assert_eq!(lone.ask(on, 5, &again).error_code, 0);
+    assert_eq!(lone.request(on, 5, &again).error_code, 0);
 }
 
 fn heartbeat(lone: &mut Lone, on: ConnectionId, number: u64) {
@@ -219,7 +219,7 @@ fn beat(lone: &mut Lone, on: ConnectionId, number: u64, member_epoch: i32) -> i1
         topic_partitions: joins.then(Vec::new),
         ..Default::default()
     };
-    lone.ask(on, 0, &request).error_code
+    lone.request(on, 0, &request).error_code
 }
 
 fn commit(lone: &mut Lone, on: ConnectionId, number: u64) {
@@ -233,7 +233,7 @@ fn commit(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = lone.ask(on, 8, &request);
+    let response = lone.request(on, 8, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
@@ -246,13 +246,13 @@ pub fn init(lone: &mut Lone, on: ConnectionId, id: Option<Str>) -> Producer {
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let response = lone.ask(on, 4, &request);
+    let response = lone.request(on, 4, &request);
     assert_eq!(response.error_code, 0);
     (response.producer_id, response.producer_epoch)
 }
 
 fn produce(lone: &mut Lone, on: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
-    let response = lone.ask(on, 9, &first_batch(name, producer, b"value"));
+    let response = lone.request(on, 9, &first_batch(name, producer, b"value"));
     response.responses[0].partition_responses[0].error_code
 }
 
@@ -298,7 +298,7 @@ pub fn begin_transaction(lone: &mut Lone, on: ConnectionId, number: u64) -> (Str
         }],
         ..Default::default()
     };
-    lone.ask(on, 3, &request);
+    lone.request(on, 3, &request);
     assert_eq!(produce(lone, on, Some(name.clone()), producer), 0);
     (name, producer)
 }
@@ -311,7 +311,7 @@ fn transact(lone: &mut Lone, on: ConnectionId, number: u64) {
         producer_epoch: producer.1,
         committed: true,
     };
-    assert_eq!(lone.ask(on, 3, &request).error_code, 0);
+    assert_eq!(lone.request(on, 3, &request).error_code, 0);
 }
 
 fn produce_refused(lone: &mut Lone, on: ConnectionId, number: u64) {
@@ -331,7 +331,7 @@ fn commit_refused(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = lone.ask(on, 3, &request);
+    let response = lone.request(on, 3, &request);
     assert_ne!(response.topics[0].partitions[0].error_code, 0);
 }
 
@@ -343,7 +343,7 @@ pub fn produce_idempotent(lone: &mut Lone, on: ConnectionId, _: u64) {
 fn count(lone: &mut Lone, on: ConnectionId, number: u64) {
     let before = std::mem::replace(&mut lone.client_id, format!("client-{number}").into());
     assert_eq!(produce(lone, on, None, (-1, -1)), 0);
-    lone.ask(on, 11, &fetch(0..1));
+    lone.request(on, 11, &fetch(0..1));
     lone.client_id = before;
 }
 
@@ -356,7 +356,7 @@ fn metadata(lone: &mut Lone, on: ConnectionId, number: u64) {
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    lone.ask(on, 9, &request);
+    lone.request(on, 9, &request);
 }
 
 fn topic(lone: &mut Lone, on: ConnectionId, number: u64) {
@@ -369,5 +369,5 @@ fn topic(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    assert_eq!(lone.ask(on, 6, &request).responses[0].error_code, 0);
+    assert_eq!(lone.request(on, 6, &request).responses[0].error_code, 0);
 }

@@ -84,7 +84,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let voted = lone.ask(on, 0, &vote);
+    let voted = lone.request(on, 0, &vote);
     assert_eq!(voted.topics[0].partitions[0].leader_id, 1);
     let begin = BeginQuorumEpochRequest {
         topics: vec![begin_quorum_epoch_request::TopicData {
@@ -93,7 +93,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let begun = lone.ask(on, 0, &begin);
+    let begun = lone.request(on, 0, &begin);
     assert_eq!(begun.topics[0].partitions[0].leader_id, 1);
     let end = EndQuorumEpochRequest {
         topics: vec![end_quorum_epoch_request::TopicData {
@@ -102,7 +102,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let ended = lone.ask(on, 0, &end);
+    let ended = lone.request(on, 0, &end);
     assert_eq!(ended.topics[0].partitions[0].leader_id, 1);
     let snapshot = FetchSnapshotRequest {
         topics: vec![fetch_snapshot_request::TopicSnapshot {
@@ -111,7 +111,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let told = lone.ask(on, 0, &snapshot);
+    let told = lone.request(on, 0, &snapshot);
     assert_eq!(told.topics[0].partitions[0].current_leader.leader_id, 1);
     let fetch = FetchRequest {
         topics: vec![fetch_request::FetchTopic {
@@ -121,7 +121,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let refused = lone.ask(on, 11, &fetch);
+    let refused = lone.request(on, 11, &fetch);
     let code = refused.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::InvalidRequest.code());
 }

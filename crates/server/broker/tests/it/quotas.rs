@@ -39,7 +39,7 @@ pub fn set_quota(
         validate_only: false,
     };
     let on = lone.connect();
-    let response = lone.ask(on, 1, &request);
+    let response = lone.request(on, 1, &request);
     assert_eq!(response.entries[0].error_code, NONE, "{response:?}");
 }
 
@@ -55,13 +55,13 @@ fn create(lone: &mut Lone, name: &'static str, partitions: i32, version: i16) ->
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, version, &request);
+    let response = lone.request(on, version, &request);
     (response.topics[0].error_code, response.throttle_time_ms)
 }
 
 fn produce(lone: &mut Lone, on: ConnectionId, bytes: usize) -> i32 {
     let request = first_batch(None, (-1, -1), &vec![0; bytes]);
-    let response = lone.ask(on, 9, &request);
+    let response = lone.request(on, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
     response.throttle_time_ms
 }
@@ -86,7 +86,7 @@ fn fetch(lone: &mut Lone, on: ConnectionId, session_id: i32, session_epoch: i32)
         topics: if whole { vec![topic] } else { Vec::new() },
         ..Default::default()
     };
-    lone.ask(on, 11, &request)
+    lone.request(on, 11, &request)
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
         topic_names: vec!["a".into()],
         ..Default::default()
     };
-    let response = lone.ask(on, 5, &request);
+    let response = lone.request(on, 5, &request);
     assert_eq!(response.responses[0].error_code, QUOTA_EXCEEDED);
     let more = CreatePartitionsTopic {
         name: "a".into(),
@@ -208,10 +208,10 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
         topics: vec![more],
         ..Default::default()
     };
-    let refused = lone.ask(on, 3, &request);
+    let refused = lone.request(on, 3, &request);
     assert_eq!(refused.results[0].error_code, QUOTA_EXCEEDED);
     lone.client_id = "other".into();
-    assert_eq!(lone.ask(on, 3, &request).results[0].error_code, NONE);
+    assert_eq!(lone.request(on, 3, &request).results[0].error_code, NONE);
     lone.client_id = "lone".into();
     lone.pass(21_000);
     assert_eq!(create(&mut lone, "c", 1, 7), (NONE, 0));
@@ -227,16 +227,16 @@ fn the_request_quota_throttles_a_client_for_at_most_a_second() {
         Some(1.0),
     );
     let on = lone.connect();
-    let ask = |lone: &mut Lone| lone.ask(on, 9, &MetadataRequest::default());
-    assert_eq!(ask(&mut lone).throttle_time_ms, 0);
+    let send = |lone: &mut Lone| lone.request(on, 9, &MetadataRequest::default());
+    assert_eq!(send(&mut lone).throttle_time_ms, 0);
     // The quota for ten seconds is 100 ms of thread time, as measured by the I/O layer.
     lone.busy(std::time::Duration::from_millis(105));
-    let told = ask(&mut lone).throttle_time_ms;
+    let told = send(&mut lone).throttle_time_ms;
     assert!((490..=500).contains(&told), "{told} ms");
     lone.busy(std::time::Duration::from_secs(5));
-    assert_eq!(ask(&mut lone).throttle_time_ms, 1000);
+    assert_eq!(send(&mut lone).throttle_time_ms, 1000);
     // Other nodes are exempt.
     lone.listener = 1;
     let heartbeat = BrokerHeartbeatRequest::default();
-    assert_eq!(lone.ask(on, 1, &heartbeat).throttle_time_ms, 0);
+    assert_eq!(lone.request(on, 1, &heartbeat).throttle_time_ms, 0);
 }

@@ -42,7 +42,7 @@ impl Check {
             if request.encode(&mut Writer::new(), version).is_ok() {
                 self.lone.listener = listener;
                 let on = self.lone.connect();
-                self.lone.ask(on, version, &request);
+                self.lone.request(on, version, &request);
             }
         }
         self.refuses_in(listener, highest, request, codes);
@@ -57,11 +57,11 @@ impl Check {
     ) {
         self.lone.listener = listener;
         let on = self.lone.connect();
-        let response = self.lone.ask(on, version, &request);
+        let response = self.lone.request(on, version, &request);
         let mut found = BTreeSet::new();
         gather(&Json::of(&response, version).unwrap(), &mut found);
-        let wanted: BTreeSet<i64> = codes.iter().map(|code| code.code().into()).collect();
-        assert_eq!(found, wanted, "{:?} v{version}: {response:?}", Q::API_KEY);
+        let expected: BTreeSet<i64> = codes.iter().map(|code| code.code().into()).collect();
+        assert_eq!(found, expected, "{:?} v{version}: {response:?}", Q::API_KEY);
         self.tried.insert(Q::API_KEY);
     }
 }
@@ -97,7 +97,7 @@ fn strict() -> Check {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(lone.ask(on, 7, &request).topics[0].error_code, 0);
+    assert_eq!(lone.request(on, 7, &request).topics[0].error_code, 0);
     lone.authorizer = Some(Arc::new(NobodyMay));
     Check {
         lone,
@@ -106,7 +106,7 @@ fn strict() -> Check {
 }
 
 /// A request with some fields set.
-macro_rules! ask {
+macro_rules! request_with {
     ($($type:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {
         $($type)::+ { $($field $(: $value)?,)* ..Default::default() }
     };
@@ -134,11 +134,11 @@ fn records(check: &mut Check) {
     use fetch_request::{FetchPartition, FetchTopic};
     use produce_request::{PartitionProduceData, TopicProduceData};
     let produce = |transactional_id: Option<&'static str>| {
-        let topic = ask!(TopicProduceData {
+        let topic = request_with!(TopicProduceData {
             name: TOPIC.into(),
             partition_data: vec![PartitionProduceData::default()],
         });
-        ask!(ProduceRequest {
+        request_with!(ProduceRequest {
             transactional_id: transactional_id.map(Str::from),
             acks: -1,
             topic_data: vec![topic],
@@ -148,11 +148,11 @@ fn records(check: &mut Check) {
     let code = TransactionalIdAuthorizationFailed;
     check.refuses_in(BROKERS, 9, produce(Some("x")), &[code]);
     let fetch = |topic: &'static str, replica_id| {
-        let topic = ask!(FetchTopic {
+        let topic = request_with!(FetchTopic {
             topic: topic.into(),
             partitions: vec![FetchPartition::default()],
         });
-        ask!(FetchRequest {
+        request_with!(FetchRequest {
             replica_id,
             max_wait_ms: 10_000,
             min_bytes: 1,
@@ -172,40 +172,40 @@ fn records(check: &mut Check) {
 }
 
 fn offsets(check: &mut Check) {
-    let topic = ask!(list_offsets_request::ListOffsetsTopic {
+    let topic = request_with!(list_offsets_request::ListOffsetsTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
     });
-    let request = ask!(ListOffsetsRequest {
+    let request = request_with!(ListOffsetsRequest {
         topics: vec![topic]
     });
     check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
-    let topic = ask!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
+    let topic = request_with!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
         topic: TOPIC.into(),
         partitions: vec![Default::default()],
     });
-    let request = ask!(OffsetForLeaderEpochRequest {
+    let request = request_with!(OffsetForLeaderEpochRequest {
         topics: vec![topic]
     });
     check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
-    let topic = ask!(delete_records_request::DeleteRecordsTopic {
+    let topic = request_with!(delete_records_request::DeleteRecordsTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
     });
-    let request = ask!(DeleteRecordsRequest {
+    let request = request_with!(DeleteRecordsRequest {
         topics: vec![topic]
     });
     check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
-    let topic = ask!(describe_producers_request::TopicRequest {
+    let topic = request_with!(describe_producers_request::TopicRequest {
         name: TOPIC.into(),
         partition_indexes: vec![0],
     });
-    let backlog = ask!(DescribeProducersRequest {
+    let backlog = request_with!(DescribeProducersRequest {
         topics: vec![topic.clone()],
         share_group: Some("group".into()),
     });
     check.refuses(BROKERS, backlog, &[GroupAuthorizationFailed]);
-    let request = ask!(DescribeProducersRequest {
+    let request = request_with!(DescribeProducersRequest {
         topics: vec![topic]
     });
     check.refuses(BROKERS, request, &[TopicAuthorizationFailed]);
@@ -214,27 +214,27 @@ fn offsets(check: &mut Check) {
 fn topics(check: &mut Check) {
     let refused = [TopicAuthorizationFailed];
     for name in [TOPIC, "unknown"] {
-        let topic = ask!(metadata_request::MetadataRequestTopic {
+        let topic = request_with!(metadata_request::MetadataRequestTopic {
             name: Some(name.into()),
         });
-        let request = ask!(MetadataRequest {
+        let request = request_with!(MetadataRequest {
             topics: Some(vec![topic])
         });
         check.refuses(BROKERS, request, &refused);
-        let topic = ask!(describe_topic_partitions_request::TopicRequest { name: name.into() });
-        let request = ask!(DescribeTopicPartitionsRequest {
+        let topic = request_with!(describe_topic_partitions_request::TopicRequest { name: name.into() });
+        let request = request_with!(DescribeTopicPartitionsRequest {
             topics: vec![topic],
             response_partition_limit: 10,
         });
         check.refuses(BROKERS, request, &refused);
-        let topic = ask!(delete_topics_request::DeleteTopicState {
+        let topic = request_with!(delete_topics_request::DeleteTopicState {
             name: Some(name.into()),
         });
-        let request = ask!(DeleteTopicsRequest {
+        let request = request_with!(DeleteTopicsRequest {
             topics: vec![topic]
         });
         check.refuses(BROKERS, request, &refused);
-        let request = ask!(DeleteTopicsRequest {
+        let request = request_with!(DeleteTopicsRequest {
             topic_names: vec![name.into()]
         });
         check.refuses_in(BROKERS, 5, request, &refused);
@@ -242,22 +242,22 @@ fn topics(check: &mut Check) {
     let on = check.lone.connect();
     let all = check
         .lone
-        .ask(on, 12, &ask!(MetadataRequest { topics: None }));
+        .request(on, 12, &request_with!(MetadataRequest { topics: None }));
     assert!(all.topics.is_empty(), "topic names are not disclosed");
-    let topic = ask!(create_topics_request::CreatableTopic {
+    let topic = request_with!(create_topics_request::CreatableTopic {
         name: "new".into(),
         num_partitions: 1,
         replication_factor: 1,
     });
-    let request = ask!(CreateTopicsRequest {
+    let request = request_with!(CreateTopicsRequest {
         topics: vec![topic]
     });
     check.refuses(BROKERS, request, &refused);
-    let topic = ask!(create_partitions_request::CreatePartitionsTopic {
+    let topic = request_with!(create_partitions_request::CreatePartitionsTopic {
         name: TOPIC.into(),
         count: 2,
     });
-    let request = ask!(CreatePartitionsRequest {
+    let request = request_with!(CreatePartitionsRequest {
         topics: vec![topic]
     });
     check.refuses(BROKERS, request, &refused);
@@ -273,32 +273,32 @@ fn configs(check: &mut Check) {
     ];
     let resources = [(2, TOPIC), (4, "1"), (32, "g")];
     let described = resources.map(|(resource_type, name)| {
-        ask!(describe_configs_request::DescribeConfigsResource {
+        request_with!(describe_configs_request::DescribeConfigsResource {
             resource_type,
             resource_name: name.into(),
         })
     });
-    let request = ask!(DescribeConfigsRequest {
+    let request = request_with!(DescribeConfigsRequest {
         resources: described.into()
     });
     check.refuses(BROKERS, request, &refused);
     let altered = resources.map(|(resource_type, name)| {
-        ask!(alter_configs_request::AlterConfigsResource {
+        request_with!(alter_configs_request::AlterConfigsResource {
             resource_type,
             resource_name: name.into(),
         })
     });
-    let request = ask!(AlterConfigsRequest {
+    let request = request_with!(AlterConfigsRequest {
         resources: altered.into()
     });
     check.refuses(BROKERS, request, &refused);
     let altered = resources.map(|(resource_type, name)| {
-        ask!(incremental_alter_configs_request::AlterConfigsResource {
+        request_with!(incremental_alter_configs_request::AlterConfigsResource {
             resource_type,
             resource_name: name.into(),
         })
     });
-    let request = ask!(IncrementalAlterConfigsRequest {
+    let request = request_with!(IncrementalAlterConfigsRequest {
         resources: altered.into()
     });
     check.refuses(BROKERS, request, &refused);
@@ -307,50 +307,50 @@ fn configs(check: &mut Check) {
 fn groups(check: &mut Check) {
     let refused = [GroupAuthorizationFailed];
     let group = || Str::from("g");
-    let request = ask!(JoinGroupRequest { group_id: group() });
+    let request = request_with!(JoinGroupRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(SyncGroupRequest { group_id: group() });
+    let request = request_with!(SyncGroupRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(HeartbeatRequest { group_id: group() });
+    let request = request_with!(HeartbeatRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(LeaveGroupRequest { group_id: group() });
+    let request = request_with!(LeaveGroupRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(ConsumerGroupHeartbeatRequest { group_id: group() });
+    let request = request_with!(ConsumerGroupHeartbeatRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(DescribeGroupsRequest {
+    let request = request_with!(DescribeGroupsRequest {
         groups: vec![group()]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(ConsumerGroupDescribeRequest {
+    let request = request_with!(ConsumerGroupDescribeRequest {
         group_ids: vec![group()]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(DeleteGroupsRequest {
+    let request = request_with!(DeleteGroupsRequest {
         groups_names: vec![group()]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(OffsetDeleteRequest { group_id: group() });
+    let request = request_with!(OffsetDeleteRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
     check.refuses(BROKERS, ListGroupsRequest::default(), &[]);
-    let topic = ask!(offset_commit_request::OffsetCommitRequestTopic {
+    let topic = request_with!(offset_commit_request::OffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
     });
-    let request = ask!(OffsetCommitRequest {
+    let request = request_with!(OffsetCommitRequest {
         group_id: group(),
         topics: vec![topic],
     });
     check.refuses_in(BROKERS, 9, request, &refused);
-    let of_group = ask!(offset_fetch_request::OffsetFetchRequestGroup { group_id: group() });
-    let request = ask!(OffsetFetchRequest {
+    let of_group = request_with!(offset_fetch_request::OffsetFetchRequestGroup { group_id: group() });
+    let request = request_with!(OffsetFetchRequest {
         groups: vec![of_group]
     });
     check.refuses(BROKERS, request, &refused);
-    let topic = ask!(offset_fetch_request::OffsetFetchRequestTopic {
+    let topic = request_with!(offset_fetch_request::OffsetFetchRequestTopic {
         name: TOPIC.into(),
         partition_indexes: vec![0],
     });
-    let request = ask!(OffsetFetchRequest {
+    let request = request_with!(OffsetFetchRequest {
         group_id: group(),
         topics: Some(vec![topic]),
     });
@@ -361,7 +361,7 @@ fn groups(check: &mut Check) {
         (1, TransactionalIdAuthorizationFailed),
         (2, ClusterAuthorizationFailed),
     ] {
-        let request = ask!(FindCoordinatorRequest {
+        let request = request_with!(FindCoordinatorRequest {
             key_type,
             coordinator_keys: vec!["k".into()],
         });
@@ -372,10 +372,10 @@ fn groups(check: &mut Check) {
 fn share_states(check: &mut Check) {
     macro_rules! refused {
         ($($request:ident $module:ident $topic:ident;)*) => {$(
-            let topic = ask!($module::$topic {
+            let topic = request_with!($module::$topic {
                 partitions: vec![Default::default()],
             });
-            let request = ask!($request { topics: vec![topic] });
+            let request = request_with!($request { topics: vec![topic] });
             check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
         )*};
     }
@@ -391,32 +391,32 @@ fn share_states(check: &mut Check) {
 fn share_groups(check: &mut Check) {
     let refused = [GroupAuthorizationFailed];
     let group = || Str::from("g");
-    let request = ask!(ShareGroupHeartbeatRequest { group_id: group() });
+    let request = request_with!(ShareGroupHeartbeatRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(ShareGroupDescribeRequest {
+    let request = request_with!(ShareGroupDescribeRequest {
         group_ids: vec![group()]
     });
     check.refuses(BROKERS, request, &refused);
-    let described = ask!(
+    let described = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
             group_id: group()
         }
     );
-    let request = ask!(DescribeShareGroupOffsetsRequest {
+    let request = request_with!(DescribeShareGroupOffsetsRequest {
         groups: vec![described]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(AlterShareGroupOffsetsRequest { group_id: group() });
+    let request = request_with!(AlterShareGroupOffsetsRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(DeleteShareGroupOffsetsRequest { group_id: group() });
+    let request = request_with!(DeleteShareGroupOffsetsRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
     let member_id = || Some(Str::from("m"));
-    let request = ask!(ShareFetchRequest {
+    let request = request_with!(ShareFetchRequest {
         group_id: Some(group()),
         member_id: member_id(),
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(ShareAcknowledgeRequest {
+    let request = request_with!(ShareAcknowledgeRequest {
         group_id: Some(group()),
         member_id: member_id(),
     });
@@ -426,67 +426,67 @@ fn share_groups(check: &mut Check) {
 fn streams_groups(check: &mut Check) {
     let refused = [GroupAuthorizationFailed];
     let group = || Str::from("g");
-    let request = ask!(StreamsGroupHeartbeatRequest { group_id: group() });
+    let request = request_with!(StreamsGroupHeartbeatRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(StreamsGroupDescribeRequest {
+    let request = request_with!(StreamsGroupDescribeRequest {
         group_ids: vec![group()]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(StreamsGroupTopologyDescriptionUpdateRequest { group_id: group() });
+    let request = request_with!(StreamsGroupTopologyDescriptionUpdateRequest { group_id: group() });
     check.refuses(BROKERS, request, &refused);
 }
 
 fn transactions(check: &mut Check) {
     let refused = [TransactionalIdAuthorizationFailed];
     let id = || Str::from("x");
-    let request = ask!(InitProducerIdRequest {
+    let request = request_with!(InitProducerIdRequest {
         transactional_id: Some(id()),
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(InitProducerIdRequest {
+    let request = request_with!(InitProducerIdRequest {
         transactional_id: None
     });
     check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
-    let topic = ask!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+    let topic = request_with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
         name: TOPIC.into(),
         partitions: vec![0],
     });
-    let request = ask!(AddPartitionsToTxnRequest {
+    let request = request_with!(AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: id(),
         v3_and_below_topics: vec![topic],
     });
     check.refuses_in(BROKERS, 3, request, &refused);
     let request = AddPartitionsToTxnRequest::default();
     check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
-    let request = ask!(AddOffsetsToTxnRequest {
+    let request = request_with!(AddOffsetsToTxnRequest {
         transactional_id: id()
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(EndTxnRequest {
+    let request = request_with!(EndTxnRequest {
         transactional_id: id()
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(DescribeTransactionsRequest {
+    let request = request_with!(DescribeTransactionsRequest {
         transactional_ids: vec![id()]
     });
     check.refuses(BROKERS, request, &refused);
     check.refuses(BROKERS, ListTransactionsRequest::default(), &[]);
-    let topic = ask!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+    let topic = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![Default::default()],
     });
-    let request = ask!(TxnOffsetCommitRequest {
+    let request = request_with!(TxnOffsetCommitRequest {
         topics: vec![topic]
     });
     check.refuses_in(BROKERS, 5, request, &refused);
-    let topic = ask!(write_txn_markers_request::WritableTxnMarkerTopic {
+    let topic = request_with!(write_txn_markers_request::WritableTxnMarkerTopic {
         name: TOPIC.into(),
         partition_indexes: vec![0],
     });
-    let marker = ask!(write_txn_markers_request::WritableTxnMarker {
+    let marker = request_with!(write_txn_markers_request::WritableTxnMarker {
         topics: vec![topic]
     });
-    let request = ask!(WriteTxnMarkersRequest {
+    let request = request_with!(WriteTxnMarkersRequest {
         markers: vec![marker]
     });
     check.refuses(BROKERS, request, &[ClusterAuthorizationFailed]);
@@ -516,44 +516,44 @@ fn cluster(check: &mut Check) {
         DescribeAclsRequest,
     );
     let entry = alter_client_quotas_request::EntryData::default();
-    let request = ask!(AlterClientQuotasRequest {
+    let request = request_with!(AlterClientQuotasRequest {
         entries: vec![entry]
     });
     check.refuses(BROKERS, request, &refused);
     let deletion =
-        ask!(alter_user_scram_credentials_request::ScramCredentialDeletion { name: "u".into() });
-    let request = ask!(AlterUserScramCredentialsRequest {
+        request_with!(alter_user_scram_credentials_request::ScramCredentialDeletion { name: "u".into() });
+    let request = request_with!(AlterUserScramCredentialsRequest {
         deletions: vec![deletion]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(CreateAclsRequest {
+    let request = request_with!(CreateAclsRequest {
         creations: vec![Default::default()]
     });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(DeleteAclsRequest {
+    let request = request_with!(DeleteAclsRequest {
         filters: vec![Default::default()]
     });
     check.refuses(BROKERS, request, &refused);
-    let topic = ask!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
+    let topic = request_with!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
         name: TOPIC.into(),
         partitions: vec![0],
     });
-    let dir = ask!(alter_replica_log_dirs_request::AlterReplicaLogDir {
+    let dir = request_with!(alter_replica_log_dirs_request::AlterReplicaLogDir {
         topics: vec![topic]
     });
-    let request = ask!(AlterReplicaLogDirsRequest { dirs: vec![dir] });
+    let request = request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] });
     check.refuses(BROKERS, request, &refused);
-    let request = ask!(DescribeClusterRequest {
+    let request = request_with!(DescribeClusterRequest {
         endpoint_type: 1,
         include_cluster_authorized_operations: true,
     });
     check.refuses(BROKERS, request, &[]);
-    unasked(check);
+    apis_without_acls(check);
 }
 
 /// These APIs require no permission.
-fn unasked(check: &mut Check) {
-    let request = ask!(ApiVersionsRequest {
+fn apis_without_acls(check: &mut Check) {
+    let request = request_with!(ApiVersionsRequest {
         client_software_name: "lone".into(),
         client_software_version: "1".into(),
     });

@@ -9,11 +9,11 @@ use crate::rights_table::{self, Node, On};
 const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
 
 impl Node for Lone {
-    fn ask<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
+    fn request_as<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
         self.principal = Some(Principal::user(user));
         self.listener = on as usize;
         let connection = self.connect();
-        let response = Lone::ask(self, connection, version, request);
+        let response = Lone::request(self, connection, version, request);
         self.hang_up(connection);
         response
     }

@@ -22,9 +22,9 @@ const TOPIC: &str = "t";
 const GROUPS: usize = 30;
 const BROKER: i8 = 4;
 
-fn ask<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
+fn send<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
     let on = lone.connect();
-    lone.ask(on, version, request)
+    lone.request(on, version, request)
 }
 
 fn groups() -> Vec<Str> {
@@ -54,7 +54,7 @@ fn with_groups(threads: usize, partitions: i32) -> Lone {
             }],
             ..Default::default()
         };
-        let response = ask(&mut lone, 8, &request);
+        let response = send(&mut lone, 8, &request);
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
     lone
@@ -71,7 +71,7 @@ fn offsets(lone: &mut Lone) -> Vec<i64> {
         groups: groups().into_iter().map(all_topics).collect(),
         ..Default::default()
     };
-    let response = ask(lone, 8, &request);
+    let response = send(lone, 8, &request);
     assert!(response.groups.iter().all(|group| group.error_code == 0));
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     topics.map(|t| t.partitions[0].committed_offset).collect()
@@ -84,7 +84,7 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
         let responses = [1, 4].map(|threads| {
             let lone = &mut with_groups(threads, partitions);
             assert!(offsets(lone).into_iter().eq(0..GROUPS as i64));
-            let listed = ask(lone, 5, &ListGroupsRequest::default());
+            let listed = send(lone, 5, &ListGroupsRequest::default());
             assert_eq!(listed.groups.len(), GROUPS);
             let mut named = groups();
             named.insert(0, "unknown".into());
@@ -92,12 +92,12 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
                 groups: named.clone(),
                 ..Default::default()
             };
-            let described = ask(lone, 6, &describe);
+            let described = send(lone, 6, &describe);
             named.truncate(11);
             let delete = DeleteGroupsRequest {
                 groups_names: named,
             };
-            let deleted = ask(lone, 2, &delete);
+            let deleted = send(lone, 2, &delete);
             assert!(offsets(lone).into_iter().eq(10..GROUPS as i64));
             format!("{listed:#?} {described:#?} {deleted:#?}")
         });
@@ -134,7 +134,7 @@ fn surveys_and_topic_deletions_reach_every_mailbox() {
     let led = shards.map(|shard| shard.coordinator().runtime().led().count());
     let led: Vec<usize> = led.collect();
     assert!(!led.contains(&0) && led.iter().sum::<usize>() == 7);
-    lone.post(SurveyEvent::Wanted);
+    lone.post(SurveyEvent::MetricsRequested);
     lone.pass(1000);
     let survey = lone.parts.broker.surveyed.newest().unwrap();
     assert_eq!(survey.groups.len(), GROUPS);
@@ -144,7 +144,7 @@ fn surveys_and_topic_deletions_reach_every_mailbox() {
         timeout_ms: 1000,
         ..Default::default()
     };
-    assert_eq!(ask(lone, 5, &delete).responses[0].error_code, 0);
+    assert_eq!(send(lone, 5, &delete).responses[0].error_code, 0);
     create_at(lone, TOPIC, 1, &[1]);
     assert_eq!(offsets(lone), [0; 0]);
 }
@@ -167,7 +167,7 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
             create_at(lone, "new-topic", 1, &[1]);
         }
         for member in &mut members {
-            let response = ask(lone, 1, member);
+            let response = send(lone, 1, member);
             assert_eq!(response.error_code, 0, "{response:?}");
             member.member_epoch = response.member_epoch;
             if response
@@ -224,7 +224,7 @@ fn produce(lone: &mut Lone, index: i32) {
         }],
         ..Default::default()
     };
-    let response = ask(lone, 9, &request);
+    let response = send(lone, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 

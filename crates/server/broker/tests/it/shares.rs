@@ -88,7 +88,7 @@ impl Member {
     /// Acknowledges records and fetches more.
     fn fetch(&mut self, lone: &mut Lone, says: &[(i64, i64, i8)], records_max: i32) -> Got {
         let request = self.request(says, records_max);
-        let response = Member::partition_data(&lone.ask(self.on, 1, &request));
+        let response = Member::partition_data(&lone.request(self.on, 1, &request));
         assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
         got(&response)
     }
@@ -114,7 +114,7 @@ impl Member {
             ..Default::default()
         };
         self.epoch += 1;
-        let response = lone.ask(self.on, 1, &request);
+        let response = lone.request(self.on, 1, &request);
         assert_eq!(response.error_code, 0);
         response.responses[0].partitions[0].error_code
     }
@@ -145,7 +145,7 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&'static str, &'stati
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 7, &request);
+    let response = lone.request(on, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     response.topics[0].topic_id
 }
@@ -194,7 +194,7 @@ fn send(
         }],
     };
     let on = lone.connect();
-    let response = lone.ask(on, 9, &request);
+    let response = lone.request(on, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -215,7 +215,7 @@ fn configure(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> i16 {
         ..Default::default()
     };
     let on = lone.connect();
-    lone.ask(on, 1, &request).responses[0].error_code
+    lone.request(on, 1, &request).responses[0].error_code
 }
 
 /// Initializes the group's state at the start of the partition.
@@ -239,7 +239,7 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
     assert_eq!(configure(lone, configs), 0);
     let (on, request) = (lone.connect(), initialization(topic));
     for _ in 0..100 {
-        let response = lone.ask(on, 0, &request);
+        let response = lone.request(on, 0, &request);
         if response.results[0].partitions[0].error_code == 0 {
             return;
         }
@@ -250,7 +250,7 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
             coordinator_keys: vec![key.into()],
             ..Default::default()
         };
-        lone.ask(on, 6, &find);
+        lone.request(on, 6, &find);
         lone.pass(100);
     }
     panic!("the group's state can't be initialized");
@@ -277,7 +277,7 @@ fn fetch_of(lone: &Lone, topic: &str) -> FetchRequest {
 /// The bytes that such a fetch gets.
 fn fetched(lone: &mut Lone, topic: &str) -> Bytes {
     let (on, request) = (lone.connect(), fetch_of(lone, topic));
-    let response = lone.ask(on, 13, &request);
+    let response = lone.request(on, 13, &request);
     let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
         panic!("{response:?}");
     };
@@ -435,7 +435,7 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
         share_group: Some(GROUP.into()),
     };
     let on = lone.connect();
-    let response = lone.ask(on, 0, &request);
+    let response = lone.request(on, 0, &request);
     let told = &response.topics[0].partitions[0];
     assert_eq!(told.error_code, 0);
     for pile in &told.share_backlog {

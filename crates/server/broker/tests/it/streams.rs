@@ -67,7 +67,7 @@ fn beat_of(
         ..Default::default()
     };
     let on = lone.connect();
-    lone.ask(on, 1, &request)
+    lone.request(on, 1, &request)
 }
 
 /// A node with the topic `in` of two partitions, and a coordinator.
@@ -84,12 +84,12 @@ fn start(more: &str) -> (Lone, ConnectionId) {
         timeout_ms: 1000,
         ..Default::default()
     };
-    assert_eq!(lone.ask(on, 7, &create).topics[0].error_code, 0);
+    assert_eq!(lone.request(on, 7, &create).topics[0].error_code, 0);
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["app".into()],
         ..Default::default()
     };
-    lone.ask(on, 4, &find);
+    lone.request(on, 4, &find);
     lone.pass(2000);
     (lone, on)
 }
@@ -117,7 +117,7 @@ fn internal_topics_are_made_and_then_there_is_work() {
         topics: Some(vec![of_changelog]),
         ..Default::default()
     };
-    let found = lone.ask(on, 12, &metadata);
+    let found = lone.request(on, 12, &metadata);
     assert_eq!(found.topics[0].partitions.len(), 2);
     let configs = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
@@ -127,7 +127,7 @@ fn internal_topics_are_made_and_then_there_is_work() {
         }],
         ..Default::default()
     };
-    let found = lone.ask(on, 4, &configs);
+    let found = lone.request(on, 4, &configs);
     let policy = found.results[0].configs[0].value.as_deref();
     assert_eq!(policy, Some("compact"));
 }
@@ -148,7 +148,7 @@ fn configure(lone: &mut Lone, key: &'static str, value: &'static str) -> i16 {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 1, &request);
+    let response = lone.request(on, 1, &request);
     lone.pass(100);
     response.responses[0].error_code
 }

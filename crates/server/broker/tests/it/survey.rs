@@ -57,7 +57,7 @@ fn produce(lone: &mut Lone, count: usize, timestamp: i64) {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 9, &request);
+    let response = lone.request(on, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -77,14 +77,14 @@ fn commit(lone: &mut Lone, topic: &'static str, committed_offset: i64) {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 8, &request);
+    let response = lone.request(on, 8, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// Reads the metrics once a minute for so long.
 fn watch(lone: &mut Lone, seconds: u64) -> Arc<Survey> {
     for _ in 0..seconds.div_ceil(60) {
-        lone.post(SurveyEvent::Wanted);
+        lone.post(SurveyEvent::MetricsRequested);
         lone.pass(1_000 * seconds.min(60));
     }
     lone.parts.broker.surveyed.newest().unwrap()
@@ -132,7 +132,7 @@ fn end_transaction(lone: &mut Lone, (id, producer): (Str, Producer), committed: 
         committed,
     };
     let on = lone.connect();
-    assert_eq!(lone.ask(on, 3, &request).error_code, 0);
+    assert_eq!(lone.request(on, 3, &request).error_code, 0);
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn history(lone: &mut Lone) -> Vec<(i16, i64)> {
         ..Default::default()
     };
     let on = lone.connect();
-    let response = lone.ask(on, 10, &request);
+    let response = lone.request(on, 10, &request);
     let samples = response.groups[0].topics[0].lag_history.iter();
     samples.map(|s| (s.minutes_ago, s.records)).collect()
 }
@@ -217,7 +217,7 @@ fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
 }
 
 #[test]
-fn a_node_without_a_console_keeps_the_lag_once_it_was_asked() {
+fn a_node_without_a_console_keeps_the_lag_once_it_was_requested() {
     let mut lone = two_records_behind("");
     lone.pass(5 * 60_000);
     assert_eq!(history(&mut lone), []);

@@ -208,13 +208,13 @@ mod tests {
         second.traffic.bytes_in.add(5);
         connections.close(first.id);
         let seen = connections.traffic(2);
-        let wanted = ListenerTraffic {
+        let expected = ListenerTraffic {
             connections: 1,
             opened: 2,
             bytes_in: 15,
             ..ListenerTraffic::default()
         };
-        assert_eq!(seen, [ListenerTraffic::default(), wanted]);
+        assert_eq!(seen, [ListenerTraffic::default(), expected]);
         assert!(connections.has(second.id) && !connections.has(first.id));
     }
 }

@@ -421,7 +421,7 @@ impl Home for Edge {
                 counts.closed.one();
                 counts.connections.add(-1);
             }
-            LinkEvent::Asked => counts.requests.one(),
+            LinkEvent::Request => counts.requests.one(),
             LinkEvent::Response => counts.responses.one(),
             LinkEvent::Received(bytes) => counts.bytes_in.add(bytes as u64),
             LinkEvent::Sent(bytes) => counts.bytes_out.add(bytes as u64),

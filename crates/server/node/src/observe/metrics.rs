@@ -193,7 +193,7 @@ pub fn show_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
 fn survey_groups(edge: &Edge) {
     let end = edge.clock.now().mono + SURVEY_MAX;
-    edge.post(SurveyEvent::Wanted.into());
+    edge.post(SurveyEvent::MetricsRequested.into());
     while edge.broker.surveyed.newest().is_none() && edge.clock.now().mono < end {
         std::thread::sleep(SURVEY_PAUSE);
     }

@@ -38,7 +38,7 @@ pub trait Home: Send + Sync + 'static {
 pub enum LinkEvent {
     Opened,
     Closed,
-    Asked,
+    Request,
     Response,
     Received(usize),
     Sent(usize),

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use milena_broker::{AskedBy, PeerCall, CallError};
+use milena_broker::{ReturnAddress, PeerCall, CallError};
 use milena_connection::{Action, Closed, Link, LoginStep, LoginWork};
 use milena_tls::ClientTls;
 use tokio::io::AsyncReadExt;
@@ -54,7 +54,7 @@ struct Task {
     home: Arc<dyn Home>,
     clock: Clock,
     target: Target,
-    link: Link<AskedBy>,
+    link: Link<ReturnAddress>,
     socket: Socket,
     /// The result of a blocking login step that runs on a separate thread.
     login: Option<oneshot::Receiver<Result<LoginStep, String>>>,
@@ -77,7 +77,7 @@ impl Task {
             tokio::select! {
                 call = calls.recv() => match call {
                     Some(call) => {
-                        self.home.count(self.target.2, LinkEvent::Asked);
+                        self.home.count(self.target.2, LinkEvent::Request);
                         self.link.call(call.into_call(), self.clock.now().mono);
                     }
                     None => return,
@@ -216,7 +216,7 @@ struct Open {
 
 impl Socket {
     /// Sends and receives, until the link has to be polled again. Cancel-safe.
-    async fn transfer(&mut self, link: &mut Link<AskedBy>, clock: Clock) -> io::Result<()> {
+    async fn transfer(&mut self, link: &mut Link<ReturnAddress>, clock: Clock) -> io::Result<()> {
         match self {
             Socket::None => std::future::pending().await,
             Socket::Opening(opening) => {
@@ -237,7 +237,7 @@ impl Socket {
 }
 
 impl Open {
-    async fn transfer(&mut self, link: &mut Link<AskedBy>, clock: Clock) -> io::Result<()> {
+    async fn transfer(&mut self, link: &mut Link<ReturnAddress>, clock: Clock) -> io::Result<()> {
         let (mut reading, writing) = self.stream.split();
         let (tls, unsent) = (&mut self.tls, &mut self.unsent);
         let (received, sent) = (&mut self.moved.0, &mut self.moved.1);
@@ -266,7 +266,7 @@ impl Open {
 async fn read_some(
     reading: &mut ReadHalf<'_>,
     tls: &mut Option<Box<Tls>>,
-    link: &mut Link<AskedBy>,
+    link: &mut Link<ReturnAddress>,
 ) -> io::Result<usize> {
     match tls {
         None => reading.read_buf(link.buffer()).await,
@@ -278,7 +278,7 @@ async fn read_some(
 fn write_some(
     socket: &TcpStream,
     unsent: &mut Bytes,
-    link: &mut Link<AskedBy>,
+    link: &mut Link<ReturnAddress>,
     sent: &mut usize,
 ) -> io::Result<bool> {
     loop {
@@ -302,7 +302,7 @@ fn encrypt_some(
     tls: &mut Tls,
     socket: &TcpStream,
     unsent: &mut Bytes,
-    link: &mut Link<AskedBy>,
+    link: &mut Link<ReturnAddress>,
     sent: &mut usize,
 ) -> io::Result<bool> {
     loop {
@@ -319,7 +319,7 @@ fn encrypt_some(
 }
 
 /// Whether there is something to write.
-fn take_unsent(unsent: &mut Bytes, link: &mut Link<AskedBy>) -> bool {
+fn take_unsent(unsent: &mut Bytes, link: &mut Link<ReturnAddress>) -> bool {
     if unsent.is_empty() {
         *unsent = link.poll_transmit().unwrap_or_default();
     }

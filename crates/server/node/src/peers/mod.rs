@@ -71,7 +71,7 @@ mod tests {
     use std::thread::JoinHandle;
     use std::time::Duration;
 
-    use milena_broker::{Asker, Lane, PeerAddress, PeerResponse};
+    use milena_broker::{Requester, Lane, PeerAddress, PeerResponse};
     use milena_connection::{Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
@@ -153,7 +153,7 @@ mod tests {
         fn vote(&self, to: PeerAddress, tag: u64, within: Duration) {
             let deadline = self.clock.now().mono + within;
             let (lane, request) = (Lane::Quorum, VoteRequest::default());
-            let call = PeerCall::new(to, lane, request, deadline, Asker::QUORUM, tag);
+            let call = PeerCall::new(to, lane, request, deadline, Requester::QUORUM, tag);
             self.calls.send(Some(call)).unwrap();
         }
 
@@ -201,8 +201,8 @@ mod tests {
     /// Accepts a connection and advertises only Vote, up to version 1.
     fn shake_hands(listener: &TcpListener) -> TcpStream {
         let (mut stream, _) = listener.accept().unwrap();
-        let asked = request(&mut stream).unwrap();
-        assert_eq!(asked.0, ApiKey::ApiVersions);
+        let header = request(&mut stream).unwrap();
+        assert_eq!(header.0, ApiKey::ApiVersions);
         let vote = ApiVersion {
             api_key: ApiKey::Vote.code(),
             min_version: 0,
@@ -212,7 +212,7 @@ mod tests {
             api_keys: vec![vote],
             ..ApiVersionsResponse::default()
         };
-        send(&mut stream, asked, &body);
+        send(&mut stream, header, &body);
         stream
     }
 
@@ -225,14 +225,14 @@ mod tests {
         }
         let mut stream = shake_hands(&listener);
         // Both are in flight before the first response.
-        let asked = [(); 2].map(|()| request(&mut stream).unwrap());
-        assert_eq!(asked.map(|r| r.1), [1, 1], "the highest common version");
-        for (at, asked) in asked.into_iter().enumerate() {
+        let header = [(); 2].map(|()| request(&mut stream).unwrap());
+        assert_eq!(header.map(|r| r.1), [1, 1], "the highest common version");
+        for (at, header) in header.into_iter().enumerate() {
             let body = VoteResponse {
                 error_code: at as i16,
                 ..VoteResponse::default()
             };
-            send(&mut stream, asked, &body);
+            send(&mut stream, header, &body);
         }
         for (tag, code) in [(11, 0), (12, 1)] {
             let (got, response) = channel.next_response();
@@ -248,7 +248,7 @@ mod tests {
         let (listener, to) = listen();
         let deadline = channel.clock.now().mono + BOUND;
         let request = DescribeQuorumRequest::default();
-        let call = PeerCall::new(to, Lane::Quorum, request, deadline, Asker::QUORUM, 2);
+        let call = PeerCall::new(to, Lane::Quorum, request, deadline, Requester::QUORUM, 2);
         channel.calls.send(Some(call)).unwrap();
         drop(shake_hands(&listener));
         let response = channel.responses.recv_timeout(BOUND).unwrap();
@@ -269,8 +269,8 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
         channel.vote(to.clone(), 2, BOUND);
         let mut stream = shake_hands(&listener);
-        let asked = self::request(&mut stream).unwrap();
-        send(&mut stream, asked, &VoteResponse::default());
+        let header = self::request(&mut stream).unwrap();
+        send(&mut stream, header, &VoteResponse::default());
         assert!(channel.next_response().1.is_ok());
         // When the peer closes the connection, the in-flight call fails and the next one reconnects.
         channel.vote(to.clone(), 3, BOUND);

@@ -185,7 +185,7 @@ struct Node {
     /// Receives calls that were returned because their connection was closing.
     returned_calls: Calls,
     /// `controlled.shutdown.enable`.
-    asks_to_leave: bool,
+    controlled_shutdown: bool,
 }
 
 fn no_thread(error: std::io::Error) -> ServerError {
@@ -227,7 +227,7 @@ impl Node {
             waiters: threads::waiters(edge.clone(), waiters_woken),
             last_mailboxes: stages.last.start(&edge).map_err(no_thread)?,
             calls: Some(made_calls),
-            asks_to_leave: config.boolean("controlled.shutdown.enable"),
+            controlled_shutdown: config.boolean("controlled.shutdown.enable"),
             edge,
         })
     }
@@ -339,7 +339,7 @@ impl Node {
 
     /// Requests a controlled shutdown. Returns true if the node had to halt meanwhile.
     async fn leave(&mut self) -> bool {
-        if !self.asks_to_leave {
+        if !self.controlled_shutdown {
             return false;
         }
         let _told = Stopping::begin(

@@ -70,17 +70,17 @@ impl Tls {
         }
     }
 
-    /// Reads about `wanted` bytes from the socket. Nothing is received only if the socket has closed.
+    /// Reads about `capacity` bytes from the socket. Nothing is received only if the socket has closed.
     fn poll_receive(
         &mut self,
         socket: &mut ReadHalf<'_>,
         context: &mut Context<'_>,
-        wanted: usize,
+        capacity: usize,
     ) -> Poll<io::Result<usize>> {
         ready!(socket.as_ref().poll_read_ready(context))?;
-        let wanted = wanted.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
-        if !self.received.try_reclaim(wanted) {
-            self.received = BytesMut::with_capacity(wanted);
+        let capacity = capacity.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+        if !self.received.try_reclaim(capacity) {
+            self.received = BytesMut::with_capacity(capacity);
         }
         pin!(socket.read_buf(&mut self.received)).poll(context)
     }

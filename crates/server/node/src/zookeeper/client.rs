@@ -20,7 +20,7 @@ const MOMENT: Duration = Duration::from_millis(1);
 const READ_BYTES: usize = 16 * 1024;
 
 /// The maximum number of pipelined requests. More could fill the connection while no responses are being read.
-const ASKED_MAX: usize = 500;
+const IN_FLIGHT_MAX: usize = 500;
 
 /// A ZooKeeper session and its connection.
 pub struct Client {
@@ -32,7 +32,7 @@ pub struct Client {
     /// The request timeout.
     pub time_limit: Duration,
     /// The tags of the in-flight requests, and the responses so far.
-    asked: Range<u64>,
+    in_flight: Range<u64>,
     responses: BTreeMap<u64, Result<Response, Code>>,
     has_changed: bool,
     /// The last connection error, and the number of failures since the last success.
@@ -63,7 +63,7 @@ impl Client {
             guard,
             clock,
             time_limit: start.session_timeout,
-            asked: 0..0,
+            in_flight: 0..0,
             responses: BTreeMap::new(),
             has_changed: false,
             trouble: "the server did not respond in time".to_owned(),
@@ -139,7 +139,7 @@ impl Client {
         if self.session.is_open() && !was_open {
             return; // a login has completed, which the caller may be waiting for
         }
-        if !self.asked.is_empty() && self.has_all_responses() {
+        if !self.in_flight.is_empty() && self.has_all_responses() {
             return;
         }
         let until = until.min(self.session.deadline());
@@ -166,33 +166,33 @@ impl Client {
     }
 
     fn has_all_responses(&self) -> bool {
-        self.responses.len() as u64 == self.asked.end - self.asked.start
+        self.responses.len() as u64 == self.in_flight.end - self.in_flight.start
     }
 
-    fn ask_some(
+    fn send_batch(
         &mut self,
         requests: impl Iterator<Item = Request>,
         responses: &mut Vec<Result<Response, Code>>,
     ) {
         self.responses.clear();
-        self.asked = self.asked.end..self.asked.end;
+        self.in_flight = self.in_flight.end..self.in_flight.end;
         let now = self.now();
         for request in requests {
-            self.session.call(self.asked.end, request, now);
-            self.asked.end += 1;
+            self.session.call(self.in_flight.end, request, now);
+            self.in_flight.end += 1;
         }
         let until = now + self.time_limit;
         while !self.has_all_responses() && self.now() < until {
             self.step(until);
         }
-        for tag in self.asked.clone() {
+        for tag in self.in_flight.clone() {
             responses.push(self.responses.remove(&tag).unwrap_or_else(|| {
                 self.session.forget(tag);
                 Err(Code::TimedOut)
             }));
         }
         // Late responses to these requests are discarded.
-        self.asked.start = self.asked.end;
+        self.in_flight.start = self.in_flight.end;
     }
 
     fn lose(&mut self, why: &dyn std::fmt::Display) {
@@ -230,7 +230,7 @@ impl Client {
             }
             Action::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
             // A late response is discarded.
-            Action::Response(tag, response) if self.asked.contains(&tag) => {
+            Action::Response(tag, response) if self.in_flight.contains(&tag) => {
                 self.responses.insert(tag, response);
             }
             Action::Response(..) => {}
@@ -278,16 +278,16 @@ impl Client {
 }
 
 impl Tree for Client {
-    fn ask(&mut self, request: Request) -> Result<Response, Code> {
-        let mut responses = self.ask_all(vec![request]);
+    fn call(&mut self, request: Request) -> Result<Response, Code> {
+        let mut responses = self.call_all(vec![request]);
         responses.pop().expect("each request has a response")
     }
 
-    fn ask_all(&mut self, requests: Vec<Request>) -> Vec<Result<Response, Code>> {
+    fn call_all(&mut self, requests: Vec<Request>) -> Vec<Result<Response, Code>> {
         let mut responses = Vec::with_capacity(requests.len());
         let mut requests = requests.into_iter();
         while requests.len() > 0 {
-            self.ask_some(requests.by_ref().take(ASKED_MAX), &mut responses);
+            self.send_batch(requests.by_ref().take(IN_FLIGHT_MAX), &mut responses);
         }
         responses
     }

@@ -231,12 +231,12 @@ pub(super) fn controller_port(start: &ZooKeeperStart, kept: Option<u16>) -> u16 
         return port;
     }
     let host = start.bind_host().unwrap_or_else(|| "0.0.0.0".to_owned());
-    let wanted = start.controller_ports();
-    let all = kept.iter().chain(&wanted).chain(&[0]);
+    let preferred = start.controller_ports();
+    let all = kept.iter().chain(&preferred).chain(&[0]);
     let free = { all }.find_map(|port| {
         let listener = Sockets::bind(&host, *port).ok()?;
         listener.local_addr().ok()
     });
-    let first = kept.or(wanted.first().copied()).unwrap_or_default();
+    let first = kept.or(preferred.first().copied()).unwrap_or_default();
     free.map_or(first, |address| address.port())
 }

@@ -61,8 +61,8 @@ impl OldCluster for InZooKeeper {
 
     fn controller_port(&self) -> (u16, u16) {
         let port = controller_port(&self.start, None);
-        let wanted = self.start.controller_ports();
-        (port, wanted.first().copied().unwrap_or(port))
+        let preferred = self.start.controller_ports();
+        (port, preferred.first().copied().unwrap_or(port))
     }
 
     fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {

@@ -131,7 +131,7 @@ fn s3(settings: &CloudSettings, http: Http) -> Built {
     let entries = entries::<Key>(settings, "aws_", |key| {
         !matches!(key, Key::Client(_) | Key::Bucket)
     })?;
-    let has = |wanted: Key| entries.iter().any(|(key, _)| *key == wanted);
+    let has = |expected: Key| entries.iter().any(|(key, _)| *key == expected);
     let has_endpoint = has(Key::Endpoint) || has(Key::S3Endpoint);
     // A dot in the bucket's name would not match the wildcard certificate.
     builder =

@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{ErrorCode, Instant, Prng, Uuid};
 use milena_records::Compression;
 
-use super::subscriptions::{Subscription, wanted};
+use super::subscriptions::{Subscription, requested_metrics};
 use super::{Client, Interest, Push};
 
 /// The maximum number of instances. A new one evicts the instance that would expire next.
@@ -22,7 +22,7 @@ struct Instance {
     version: u64,
     connection: u64,
     /// The times of the last accepted subscription request and push.
-    asked: Option<Instant>,
+    requested_at: Option<Instant>,
     pushed: Option<Instant>,
     /// Whether its last push had the terminating flag.
     has_ended: bool,
@@ -37,7 +37,7 @@ impl Instance {
 
     /// Whether an interval has gone by since the last request.
     fn is_due(&self, now: Instant) -> bool {
-        let last = self.asked.max(self.pushed);
+        let last = self.requested_at.max(self.pushed);
         last.is_none_or(|last| now.since(last) >= self.interval())
     }
 }
@@ -72,24 +72,24 @@ impl Instances {
 
     pub fn interest(
         &mut self,
-        asked: Uuid,
+        requested_id: Uuid,
         client: &Client<'_>,
         now: Instant,
     ) -> Result<Interest, ErrorCode> {
-        let id = if asked.is_zero() {
+        let id = if requested_id.is_zero() {
             Uuid::random(&mut self.prng)
         } else {
-            asked
+            requested_id
         };
         let instance = self.instance(id, client, now);
         // A client whose subscription was rejected as outdated may request a new one immediately.
-        let may_ask = matches!(
+        let may_resubscribe = matches!(
             instance.last_refusal,
             Some(ErrorCode::UnknownSubscriptionId | ErrorCode::UnsupportedCompressionType)
         );
         match instance.is_due(now) {
-            true => instance.asked = Some(now),
-            false if may_ask => {}
+            true => instance.requested_at = Some(now),
+            false if may_resubscribe => {}
             false => return Err(ErrorCode::ThrottlingQuotaExceeded),
         }
         instance.last_refusal = None;
@@ -143,14 +143,14 @@ impl Instances {
             {
                 self.forget(next);
             }
-            let (metrics, interval_ms) = wanted(&self.subscriptions, id, client);
+            let (metrics, interval_ms) = requested_metrics(&self.subscriptions, id, client);
             let interest = interest(id, metrics, interval_ms);
             self.by_connection.insert(client.connection, id);
             let instance = Instance {
                 interest,
                 version: self.version,
                 connection: client.connection,
-                asked: None,
+                requested_at: None,
                 pushed: None,
                 has_ended: false,
                 last_refusal: None,
@@ -195,7 +195,7 @@ fn check(
         return Err(ErrorCode::InvalidRequest);
     }
     // The first push after a subscription request may be early, because clients add jitter.
-    let is_first = instance.asked > instance.pushed;
+    let is_first = instance.requested_at > instance.pushed;
     match is_first || instance.is_due(now) {
         true => instance.pushed = Some(now),
         false if push.is_last => {}

@@ -43,7 +43,7 @@ impl Subscription {
     fn new(name: &str, settings: ClientMetricsSettings) -> Option<Subscription> {
         let compile = |pattern: &str| Regex::new(&format!("^(?:{pattern})$")).ok();
         let matches = settings.matches.into_iter();
-        let matches = matches.map(|wanted| Some((wanted.selector, compile(&wanted.pattern)?)));
+        let matches = matches.map(|matcher| Some((matcher.selector, compile(&matcher.pattern)?)));
         Some(Subscription {
             name: name.to_owned(),
             matches: matches.collect::<Option<_>>()?,
@@ -80,7 +80,7 @@ fn as_set(names: Vec<String>) -> Vec<String> {
 }
 
 /// The combined metrics and push interval of all subscriptions that match a client.
-pub fn wanted(all: &[Subscription], instance: Uuid, client: &Client<'_>) -> (Vec<String>, i32) {
+pub fn requested_metrics(all: &[Subscription], instance: Uuid, client: &Client<'_>) -> (Vec<String>, i32) {
     let (mut metrics, mut interval_ms) = (Vec::new(), INTERVAL_MS);
     for subscription in all.iter().filter(|one| one.is_for(instance, client)) {
         metrics.extend(subscription.metrics.iter().cloned());

@@ -167,8 +167,8 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
 #[test]
 fn subscriptions_match_clients_and_changes_apply_immediately() {
     let metrics = ClientMetrics::new(BYTES_MAX, Prng::new(1));
-    let ask = |id, ms| metrics.interest(id, &client(1), at(ms)).unwrap();
-    let before = ask(Uuid::ZERO, 0);
+    let subscribe_as = |id, ms| metrics.interest(id, &client(1), at(ms)).unwrap();
+    let before = subscribe_as(Uuid::ZERO, 0);
     assert_eq!((before.interval_ms, before.metrics.len()), (300_000, 0));
     let java = "client_software_name=apache.*,client_source_port=4[0-9]+";
     let unreadable = subscribe(
@@ -181,7 +181,7 @@ fn subscriptions_match_clients_and_changes_apply_immediately() {
         ],
     );
     assert_eq!(unreadable, ["ahead"]);
-    let after = ask(before.instance, 1);
+    let after = subscribe_as(before.instance, 1);
     assert_eq!(
         (after.interval_ms, after.metrics.join("")),
         (5000, "d.b.a.".into())

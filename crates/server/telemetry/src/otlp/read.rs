@@ -75,20 +75,20 @@ pub fn read(bytes: &[u8]) -> Result<Data<'_>, Malformed> {
 }
 
 /// The messages in a repeated field.
-fn all(message: &[u8], wanted: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
+fn all(message: &[u8], field_number: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     Fields(message).filter_map(move |field| match field {
-        Ok((field, value)) if field == wanted => Some(value.bytes()),
+        Ok((field, value)) if field == field_number => Some(value.bytes()),
         Ok(_) => None,
         Err(malformed) => Some(Err(malformed)),
     })
 }
 
 /// The last value of a field, which takes precedence in Protobuf.
-fn last(message: &[u8], wanted: u64) -> Result<Option<Value<'_>>, Malformed> {
+fn last(message: &[u8], field_number: u64) -> Result<Option<Value<'_>>, Malformed> {
     let mut found = None;
     for field in Fields(message) {
         let (field, value) = field?;
-        if field == wanted {
+        if field == field_number {
             found = Some(value);
         }
     }
@@ -195,9 +195,9 @@ impl<'a> Data<'a> {
 }
 
 /// `None`: there are too many.
-fn attributes(message: &[u8], wanted: u64) -> Result<Option<Vec<Attribute<'_>>>, Malformed> {
+fn attributes(message: &[u8], field_number: u64) -> Result<Option<Vec<Attribute<'_>>>, Malformed> {
     let mut found = Vec::new();
-    for attribute in all(message, wanted) {
+    for attribute in all(message, field_number) {
         let attribute = attribute?;
         if found.len() == ATTRIBUTES_MAX {
             return Ok(None);

@@ -21,7 +21,7 @@ fn send(server: &Server, text: &str) -> TcpStream {
 }
 
 /// Sends a request and returns the response, up to the first I/O error.
-fn ask(server: &Server, text: &str) -> String {
+fn round_trip(server: &Server, text: &str) -> String {
     let mut said = Vec::new();
     let _ = send(server, text).read_to_end(&mut said);
     String::from_utf8(said).unwrap()
@@ -51,17 +51,17 @@ fn only_known_hosts_are_served() {
     };
     let server = start(options, echo);
     for host in ["localhost:1", "kafka.example", "127.0.0.1:9080"] {
-        let said = ask(&server, &get(host));
+        let said = round_trip(&server, &get(host));
         assert!(
             said.starts_with("HTTP/1.1 200 ") && said.ends_with("/a Some(\"< c\") b\"\"\n"),
             "{said}"
         );
         assert!(said.contains("x-content-type-options: nosniff"), "{said}");
     }
-    assert!(ask(&server, &get("evil.example:9080")).starts_with("HTTP/1.1 421 "));
+    assert!(round_trip(&server, &get("evil.example:9080")).starts_with("HTTP/1.1 421 "));
     let absolute =
         "GET http://evil.example/ HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    assert!(ask(&server, absolute).starts_with("HTTP/1.1 421 "));
+    assert!(round_trip(&server, absolute).starts_with("HTTP/1.1 421 "));
 }
 
 #[test]
@@ -73,14 +73,14 @@ fn what_is_too_large_is_refused() {
             "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
         )
     };
-    assert!(ask(&server, &post("0123456789")).ends_with("b\"0123456789\"\n"));
+    assert!(round_trip(&server, &post("0123456789")).ends_with("b\"0123456789\"\n"));
     for longer in ["0123456789a", &"a".repeat(3_000_000)] {
-        assert!(ask(&server, &post(longer)).starts_with("HTTP/1.1 413 "));
+        assert!(round_trip(&server, &post(longer)).starts_with("HTTP/1.1 413 "));
     }
     let long = get(&"a".repeat(40_000));
     // The response may be lost, because the server closes the socket while the client is still sending.
-    assert!(!ask(&server, &long).starts_with("HTTP/1.1 200 "));
-    assert!(ask(&server, "what?\r\n\r\n").starts_with("HTTP/1.1 400 "));
+    assert!(!round_trip(&server, &long).starts_with("HTTP/1.1 200 "));
+    assert!(round_trip(&server, "what?\r\n\r\n").starts_with("HTTP/1.1 400 "));
 }
 
 fn with_room_for(connections_max: usize) -> Server {
@@ -112,7 +112,7 @@ fn stalled_connections_do_not_lock_out_new_ones() {
     for stall in stalls {
         let server = with_room_for(3);
         let _stalled: Vec<TcpStream> = (0..10).map(|_| stall(&server)).collect();
-        assert!(ask(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
+        assert!(round_trip(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
     }
 }
 
@@ -121,7 +121,7 @@ fn an_idle_connection_is_evicted_before_a_busy_one() {
     let server = with_room_for(2);
     let mut busy = begin_post(&server);
     let mut idle = send(&server, "");
-    assert!(ask(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
+    assert!(round_trip(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
     assert_eq!(idle.read(&mut [0]).unwrap(), 0);
     busy.write_all(b"x").unwrap();
     let mut response = String::new();
@@ -145,10 +145,10 @@ fn a_thread_writes_a_body_while_it_is_sent() {
         });
         Box::pin(async move { Response::new(200, "text/plain", body) })
     });
-    let whole = ask(&server, &get("localhost"));
+    let whole = round_trip(&server, &get("localhost"));
     assert!(whole.contains("\n99999\n") && whole.ends_with("\r\n0\r\n\r\n"));
     // The client can detect the truncation.
-    let part = ask(&server, &get("localhost").replace("/a", "/breaks"));
+    let part = round_trip(&server, &get("localhost").replace("/a", "/breaks"));
     assert!(part.starts_with("HTTP/1.1 200 ") && !part.ends_with("\r\n0\r\n\r\n"));
 }
 
@@ -239,7 +239,7 @@ fn tls_is_served_and_plain_requests_are_sent_to_it() {
     let _ = stream.read_to_string(&mut said);
     assert!(said.ends_with("tls: true\n"), "{said}");
 
-    let plain = ask(&server, &get("localhost:9080"));
+    let plain = round_trip(&server, &get("localhost:9080"));
     assert!(plain.starts_with("HTTP/1.1 308 "), "{plain}");
     assert!(
         plain.contains("location: https://localhost:9080/a?b=%3C+c\r\n"),

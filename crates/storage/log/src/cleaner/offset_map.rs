@@ -43,8 +43,8 @@ impl OffsetMap {
         let load_factor = load_factor.clamp(f64::EPSILON, 1.0);
         let slots_max = (bytes_max / ENTRY_BYTES as u64).clamp(1, u64::from(u32::MAX));
         let entries_max = ((slots_max as f64 * load_factor) as u64).max(1);
-        let wanted = (offsets.min(entries_max) as f64 / load_factor) as u64 + 1;
-        let slots = wanted.min(slots_max) as usize;
+        let slots_needed = (offsets.min(entries_max) as f64 / load_factor) as u64 + 1;
+        let slots = slots_needed.min(slots_max) as usize;
         OffsetMap {
             secret,
             table: vec![0; slots * ENTRY_BYTES],

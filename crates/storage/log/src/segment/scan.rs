@@ -199,8 +199,8 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
             return Ok(Step::End);
         }
         let position = self.position;
-        let wanted = left.min(HEADER_BYTES as u64) as usize;
-        let head = self.bytes(u64::from(position), wanted)?;
+        let read_length = left.min(HEADER_BYTES as u64) as usize;
+        let head = self.bytes(u64::from(position), read_length)?;
         let length = i32_at(head, 8);
         let Some(size) = u32::try_from(length)
             .ok()
@@ -267,9 +267,9 @@ impl<W: AsMut<[u8]> + AsRef<[u8]>> Scan<W> {
         if !(have.start <= position && position + length as u64 <= have.end) {
             let window = self.window.as_mut();
             let left = u64::from(self.end).saturating_sub(position);
-            let wanted = left.min(window.len() as u64) as usize;
+            let read_length = left.min(window.len() as u64) as usize;
             self.window_len = 0;
-            let read = self.file.read_at(&mut window[..wanted], position)?;
+            let read = self.file.read_at(&mut window[..read_length], position)?;
             if read < length {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

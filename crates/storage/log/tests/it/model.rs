@@ -438,21 +438,21 @@ impl Pair {
     }
 
     fn compare_timestamps(&mut self) {
-        let wanted = self.prng.below(self.model.clock as u64 + 30) as i64;
+        let target = self.prng.below(self.model.clock as u64 + 30) as i64;
         let start = self.model.start;
         let expected = self.model.live().find_map(|batch| {
             let records = (batch.base..=batch.last).zip(batch.timestamp..);
             records
                 .into_iter()
-                .find(|(offset, at)| *offset >= start && *at >= wanted)
+                .find(|(offset, at)| *offset >= start && *at >= target)
         });
         let found = self
             .log()
             .reader()
-            .offset_for_timestamp(Timestamp(wanted))
+            .offset_for_timestamp(Timestamp(target))
             .expect("readable");
         let found = found.map(|found| (found.offset.0, found.timestamp.0));
-        assert_eq!(found, expected, "at {wanted}");
+        assert_eq!(found, expected, "at {target}");
     }
 
     fn compare_epochs(&mut self) {

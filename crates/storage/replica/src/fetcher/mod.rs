@@ -69,12 +69,12 @@ pub struct LogState {
     pub throttled: bool,
 }
 
-/// A fetch request. In session epoch 0, `wanted` has all partitions of the session; later it has only the changed ones.
+/// A fetch request. In session epoch 0, `partitions` has all partitions of the session; later it has only the changed ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NextFetch {
     pub session_id: i32,
     pub session_epoch: i32,
-    pub wanted: Vec<(TopicIdPartition, FetchPosition)>,
+    pub partitions: Vec<(TopicIdPartition, FetchPosition)>,
     pub forgotten: Vec<TopicIdPartition>,
 }
 
@@ -231,9 +231,9 @@ impl Fetcher {
             return;
         }
         self.unfollow(id);
-        let asked = self.session.position(id);
-        if asked.is_some_and(|position| position.leader_epoch == leader_epoch) {
-            self.session.ask_for_new_session(); // The partition was removed and added again between two requests.
+        let last_position = self.session.position(id);
+        if last_position.is_some_and(|position| position.leader_epoch == leader_epoch) {
+            self.session.request_new_session(); // The partition was removed and added again between two requests.
         }
         self.partitions.insert(
             id,
@@ -331,12 +331,12 @@ impl Fetcher {
     }
 
     fn leader_offsets_request(&self) -> Option<NextRequest> {
-        let asked: Vec<_> = self
+        let requested: Vec<_> = self
             .out_of_range
             .iter()
             .filter_map(|id| self.needed_offset(*id))
             .collect();
-        (!asked.is_empty()).then_some(NextRequest::Offsets(asked))
+        (!requested.is_empty()).then_some(NextRequest::Offsets(requested))
     }
 
     /// The leader offset that a partition needs after OFFSET_OUT_OF_RANGE, unless the partition is in backoff.
@@ -466,7 +466,7 @@ impl Fetcher {
     pub fn on_leader_offset(
         &mut self,
         id: TopicIdPartition,
-        asked: (Epoch, LeaderOffset),
+        requested: (Epoch, LeaderOffset),
         result: Result<Offset, ErrorCode>,
         now: Instant,
     ) -> OutOfRangeAction {
@@ -476,7 +476,7 @@ impl Fetcher {
         let FetchState::OutOfRange(which, position) = progress.state else {
             return OutOfRangeAction::Nothing;
         };
-        if asked != (progress.leader_epoch, which) {
+        if requested != (progress.leader_epoch, which) {
             return OutOfRangeAction::Nothing;
         }
         match (result, which) {

@@ -17,22 +17,22 @@ pub(super) struct Session {
     /// The session epoch of the next request; 0 requests a new session.
     epoch: i32,
     /// All partitions to fetch, with their positions.
-    wanted: BTreeMap<TopicIdPartition, FetchPosition>,
+    positions: BTreeMap<TopicIdPartition, FetchPosition>,
     /// Partitions whose position has not been sent to the leader yet.
     changed: BTreeSet<TopicIdPartition>,
     /// Partitions to remove from the leader's session.
     forgotten: BTreeSet<TopicIdPartition>,
     /// Whether the next request creates a new session.
-    asks_for_new_session: bool,
+    needs_new_session: bool,
 }
 
 impl Session {
     pub fn wants_any(&self) -> bool {
-        !self.wanted.is_empty()
+        !self.positions.is_empty()
     }
 
     pub fn partitions(&self) -> Vec<TopicIdPartition> {
-        self.wanted.keys().copied().collect()
+        self.positions.keys().copied().collect()
     }
 
     /// The request that closes the session, if there is one.
@@ -40,13 +40,13 @@ impl Session {
         (self.id != 0).then(|| NextFetch {
             session_id: self.id,
             session_epoch: EPOCH_FINAL,
-            wanted: Vec::new(),
+            partitions: Vec::new(),
             forgotten: Vec::new(),
         })
     }
 
     pub fn set_position(&mut self, id: TopicIdPartition, position: FetchPosition) {
-        if self.wanted.insert(id, position) != Some(position) {
+        if self.positions.insert(id, position) != Some(position) {
             self.changed.insert(id);
         }
         self.forgotten.remove(&id);
@@ -54,45 +54,45 @@ impl Session {
 
     pub fn forget(&mut self, id: TopicIdPartition) {
         self.changed.remove(&id);
-        if self.wanted.remove(&id).is_some() {
+        if self.positions.remove(&id).is_some() {
             self.forgotten.insert(id);
         }
     }
 
     /// Makes the next request create a new session. This is needed if a response was ignored, because the leader does
     /// not repeat it.
-    pub fn ask_for_new_session(&mut self) {
-        self.asks_for_new_session = true;
+    pub fn request_new_session(&mut self) {
+        self.needs_new_session = true;
     }
 
     /// The position of a partition's last fetch.
     pub fn position(&self, id: TopicIdPartition) -> Option<FetchPosition> {
-        self.wanted.get(&id).copied()
+        self.positions.get(&id).copied()
     }
 
     /// The next request; `None` if there is no partition to fetch.
     pub fn next_fetch(&mut self) -> Option<NextFetch> {
-        if self.wanted.is_empty() {
+        if self.positions.is_empty() {
             return None;
         }
-        if std::mem::take(&mut self.asks_for_new_session) {
+        if std::mem::take(&mut self.needs_new_session) {
             self.epoch = 0;
         }
         let full = self.epoch == 0;
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
-        let wanted: Vec<_> = if full {
-            self.wanted
+        let partitions: Vec<_> = if full {
+            self.positions
                 .iter()
                 .map(|(id, position)| (*id, *position))
                 .collect()
         } else {
-            changed.iter().map(|id| (*id, self.wanted[id])).collect()
+            changed.iter().map(|id| (*id, self.positions[id])).collect()
         };
         Some(NextFetch {
             session_id: self.id,
             session_epoch: self.epoch,
-            wanted,
+            partitions,
             forgotten: if full {
                 Vec::new()
             } else {

@@ -15,7 +15,7 @@ use milena_testkit::Command;
 pub struct Machine {
     fetcher: Fetcher,
     logs: BTreeMap<i32, LogState>,
-    asked: Vec<(TopicIdPartition, Epoch, LeaderOffset)>,
+    requested: Vec<(TopicIdPartition, Epoch, LeaderOffset)>,
     mono: u64,
 }
 
@@ -28,7 +28,7 @@ impl Machine {
         Machine {
             fetcher: Fetcher::new(Duration::from_millis(1000)),
             logs: BTreeMap::new(),
-            asked: Vec::new(),
+            requested: Vec::new(),
             mono: 0,
         }
     }
@@ -100,7 +100,7 @@ impl Machine {
         {
             None => "nothing".into(),
             Some(NextRequest::Fetch(order)) => {
-                let wanted = order.wanted.iter().map(|(id, position)| {
+                let partitions = order.partitions.iter().map(|(id, position)| {
                     let epoch = position.last_epoch.map_or(-1, |epoch| epoch.0);
                     let (at, start) = (position.offset, position.log_start);
                     format!(
@@ -110,18 +110,18 @@ impl Machine {
                 });
                 let forgotten = order.forgotten.iter();
                 let forgotten = forgotten.map(|id| format!(" forget {}", id.partition));
-                let rest: String = wanted.chain(forgotten).collect();
+                let rest: String = partitions.chain(forgotten).collect();
                 format!(
                     "fetch session={}/{}{rest}",
                     order.session_id, order.session_epoch
                 )
             }
-            Some(NextRequest::Offsets(asked)) => {
-                let text = asked
+            Some(NextRequest::Offsets(requested)) => {
+                let text = requested
                     .iter()
                     .map(|(id, _, which)| format!(" {}:{which:?}", id.partition));
                 let text = format!("offsets{}", text.collect::<String>());
-                self.asked = asked;
+                self.requested = requested;
                 text
             }
         }
@@ -168,7 +168,7 @@ impl Machine {
         self.fetcher.on_offsets_done(true, now);
         let partition: i32 = command.word(0);
         let (id, epoch, which) = *self
-            .asked
+            .requested
             .iter()
             .find(|(id, ..)| id.partition == partition)
             .expect("it was asked for");

@@ -417,9 +417,9 @@ impl Machine {
     }
 
     fn end_of(&self, command: &Command) -> String {
-        let asked = Epoch(command.word(0));
+        let requested = Epoch(command.word(0));
         let current = command.find("epoch").unwrap_or(-1);
-        match self.partition.end_of_epoch(asked, current) {
+        match self.partition.end_of_epoch(requested, current) {
             Ok(None) => "unknown".into(),
             Ok(Some((epoch, end))) => format!("epoch={epoch} end={end}"),
             Err(code) => code.to_string(),

@@ -117,7 +117,7 @@ fn read(partition: &Partition, offsets: Offsets) {
     if offset >= offsets.last_stable {
         return;
     }
-    let wanted = PartitionRead {
+    let request = PartitionRead {
         offset,
         bytes_max: 1000,
         at_least_one: true,
@@ -125,7 +125,7 @@ fn read(partition: &Partition, offsets: Offsets) {
         last_fetched_epoch: -1,
         from: ReadFrom::Consumer(Isolation::ReadCommitted),
     };
-    match partition.read(wanted) {
+    match partition.read(request) {
         Ok(ReadResult { slice, .. }) => assert!(slice.is_some(), "{offset} of {offsets:?}"),
         Err(ReadRefused::Code(_)) => assert!(partition.reader().log_start() > offset),
         Err(ReadRefused::Fault(fault)) => panic!("{fault:?}"),

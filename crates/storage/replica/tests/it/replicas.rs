@@ -249,11 +249,11 @@ impl World {
                 fetcher.fetched(RequestOutcome::Responded { session_id: 0 }, now.mono);
                 self.truncations += take_fetch(partition, fetcher, result, now);
             }
-            (NextRequest::Offsets(asked), Reply::Offsets(results)) => {
+            (NextRequest::Offsets(requested), Reply::Offsets(results)) => {
                 fetcher.on_offsets_done(true, now.mono);
-                for ((id, epoch, which), result) in asked.iter().zip(results) {
-                    let asked = (*epoch, *which);
-                    let done = match fetcher.on_leader_offset(*id, asked, result, now.mono) {
+                for ((id, epoch, which), result) in requested.iter().zip(results) {
+                    let requested = (*epoch, *which);
+                    let done = match fetcher.on_leader_offset(*id, requested, result, now.mono) {
                         OutOfRangeAction::Nothing => continue,
                         OutOfRangeAction::TruncateTo { position, offset } => {
                             partition.truncate_to(position, offset, now)
@@ -483,8 +483,8 @@ fn bytes(partition: &Partition) -> Vec<u8> {
 fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Reply {
     match order {
         NextRequest::Fetch(order) => {
-            let (_, position) = order.wanted[0];
-            let wanted = PartitionRead {
+            let (_, position) = order.partitions[0];
+            let read = PartitionRead {
                 offset: position.offset,
                 bytes_max: 200,
                 at_least_one: true,
@@ -498,7 +498,7 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                 log_start: position.log_start,
                 broker_epoch: -1,
             };
-            Reply::Fetch(match leader.read_as_follower(wanted, &note, now) {
+            Reply::Fetch(match leader.read_as_follower(read, &note, now) {
                 Ok((result, _)) => {
                     let slice = result.slice.as_ref();
                     let bytes = slice.map(|slice| slice.read().unwrap());
@@ -508,9 +508,9 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                 Err(ReadRefused::Fault(fault)) => panic!("{fault}"),
             })
         }
-        NextRequest::Offsets(asked) => {
+        NextRequest::Offsets(requested) => {
             use milena_replica::{LookedUpBy, Lookup, fetcher::LeaderOffset};
-            let results = asked.iter().map(|(_, epoch, which)| {
+            let results = requested.iter().map(|(_, epoch, which)| {
                 let lookup = match which {
                     LeaderOffset::End => Lookup::Latest,
                     LeaderOffset::Start => Lookup::Earliest,

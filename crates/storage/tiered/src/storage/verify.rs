@@ -70,15 +70,15 @@ impl Verifier {
     pub fn add(&mut self, mut bytes: &[u8]) -> Result<(), RemoteError> {
         while !bytes.is_empty() {
             let missing = HEAD_BYTES - self.head.len();
-            let wanted = self.body.as_ref().map_or(missing, |body| body.left);
-            let (taken, rest) = bytes.split_at(wanted.min(bytes.len()));
+            let needed = self.body.as_ref().map_or(missing, |body| body.left);
+            let (taken, rest) = bytes.split_at(needed.min(bytes.len()));
             bytes = rest;
             self.position += taken.len();
             match &mut self.body {
                 Some(body) => body.add(taken),
                 None => self.head.extend_from_slice(taken),
             }
-            if taken.len() == wanted {
+            if taken.len() == needed {
                 self.end_part()?;
             }
         }

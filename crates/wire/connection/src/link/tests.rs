@@ -56,15 +56,15 @@ impl Talk {
     fn open(apis: &[(ApiKey, i16)]) -> Talk {
         let mut talk = Talk(Link::new(options(), None));
         talk.0.connected(at(0));
-        let asked = talk.asked();
-        assert_eq!(asked.request_api_key, ApiKey::ApiVersions.code());
-        talk.respond(&asked, &versions(apis), at(0));
+        let header = talk.next_header();
+        assert_eq!(header.request_api_key, ApiKey::ApiVersions.code());
+        talk.respond(&header, &versions(apis), at(0));
         assert_eq!(talk.says(at(0)), ["opened"]);
         talk
     }
 
     /// The header of the next request that the peer gets.
-    fn asked(&mut self) -> RequestHeader {
+    fn next_header(&mut self) -> RequestHeader {
         self.request().expect("a request").0
     }
 
@@ -122,12 +122,12 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
     talk.0.call(heartbeat(1, at(30)), at(0));
     assert_eq!(talk.says(at(0)), ["connect"]);
     talk.0.connected(at(0));
-    let asked = talk.asked();
+    let header = talk.next_header();
     assert!(talk.request().is_none(), "no call before the versions");
-    talk.respond(&asked, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
-    let asked = talk.asked();
-    assert_eq!(asked.request_api_version, 3, "the highest common version");
-    talk.respond(&asked, &HeartbeatResponse::default(), at(0));
+    talk.respond(&header, &versions(&[(ApiKey::Heartbeat, 3)]), at(0));
+    let header = talk.next_header();
+    assert_eq!(header.request_api_version, 3, "the highest common version");
+    talk.respond(&header, &HeartbeatResponse::default(), at(0));
     assert_eq!(talk.says(at(0)), ["opened", "1 answered"]);
 }
 
@@ -135,9 +135,9 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
 fn api_versions_is_retried_in_the_version_of_an_older_peer() {
     let mut talk = Talk(Link::new(options(), None));
     talk.0.connected(at(0));
-    let mut asked = talk.asked();
-    assert_eq!(asked.request_api_version, 4);
-    asked.request_api_version = 0; // The version of such a response.
+    let mut header = talk.next_header();
+    assert_eq!(header.request_api_version, 4);
+    header.request_api_version = 0; // The version of such a response.
     let unsupported = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion.code(),
         api_keys: vec![ApiVersion {
@@ -147,10 +147,10 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
         }],
         ..ApiVersionsResponse::default()
     };
-    talk.respond(&asked, &unsupported, at(0));
-    let asked = talk.asked();
-    assert_eq!(asked.request_api_version, 2);
-    talk.respond(&asked, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
+    talk.respond(&header, &unsupported, at(0));
+    let header = talk.next_header();
+    assert_eq!(header.request_api_version, 2);
+    talk.respond(&header, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
     assert_eq!(talk.says(at(0)), ["opened"]);
 }
 
@@ -159,7 +159,7 @@ fn an_out_of_order_response_closes_the_connection() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
-    let (_first, second) = (talk.asked(), talk.asked());
+    let (_first, second) = (talk.next_header(), talk.next_header());
     talk.respond(&second, &HeartbeatResponse::default(), at(1));
     let said = [
         "close: it sent correlation id 2, but 1 was expected",
@@ -201,8 +201,8 @@ fn a_full_queue_rejects_calls() {
         talk.0.call(heartbeat(number, at(30)), at(0));
     }
     assert_eq!(talk.says(at(0)), ["4 Overloaded"]);
-    let asked = talk.asked();
-    talk.respond(&asked, &HeartbeatResponse::default(), at(0));
+    let header = talk.next_header();
+    talk.respond(&header, &HeartbeatResponse::default(), at(0));
     talk.0.call(heartbeat(5, at(30)), at(0));
     assert_eq!(talk.says(at(0)), ["1 answered"]);
 }
@@ -215,9 +215,9 @@ fn a_produce_without_a_response_can_be_between_two_calls() {
     let sent = talk.0.send(&produce, i16::MAX, at(30), None, at(0));
     assert_eq!(sent.ok(), Some(9));
     talk.0.call(heartbeat(2, at(30)), at(0));
-    let asked = [(); 3].map(|()| talk.asked());
-    for asked in [&asked[0], &asked[2]] {
-        talk.respond(asked, &HeartbeatResponse::default(), at(0));
+    let header = [(); 3].map(|()| talk.next_header());
+    for header in [&header[0], &header[2]] {
+        talk.respond(header, &HeartbeatResponse::default(), at(0));
     }
     assert_eq!(talk.says(at(0)), ["1 answered", "2 answered"]);
 }
@@ -227,8 +227,8 @@ fn frames_may_arrive_in_any_fragments() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
-    let asked = [talk.asked(), talk.asked()];
-    let bytes = asked.map(|asked| frame(&asked, &HeartbeatResponse::default()));
+    let header = [talk.next_header(), talk.next_header()];
+    let bytes = header.map(|header| frame(&header, &HeartbeatResponse::default()));
     let mut said = Vec::new();
     for byte in bytes.concat() {
         talk.0.buffer().extend_from_slice(&[byte]);
@@ -265,8 +265,8 @@ fn the_backoff_doubles_until_a_connection_is_open() {
     talk.0.call(heartbeat(3, at(100)), at(now));
     assert_eq!(talk.says(at(now)), ["connect"]);
     talk.0.connected(at(now));
-    let asked = talk.asked();
-    talk.respond(&asked, &versions(&[]), at(now));
+    let header = talk.next_header();
+    talk.respond(&header, &versions(&[]), at(now));
     talk.0.ended(CallError::Unreachable, at(now));
     talk.says(at(now));
     talk.0.call(heartbeat(4, at(100)), at(now));
@@ -277,9 +277,9 @@ fn the_backoff_doubles_until_a_connection_is_open() {
 fn an_idle_connection_is_closed() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(300)), at(5));
-    let asked = talk.asked();
+    let header = talk.next_header();
     assert_eq!(talk.says(at(200)), [""; 0], "an answer is awaited");
-    talk.respond(&asked, &HeartbeatResponse::default(), at(200));
+    talk.respond(&header, &HeartbeatResponse::default(), at(200));
     assert_eq!(talk.says(at(259)), ["1 answered"]);
     assert_eq!(
         talk.says(at(260)),
@@ -311,21 +311,21 @@ impl Login for Colour {
 impl Talk {
     /// The peer's part of the exchange.
     fn lets_in(&mut self, now: Instant) {
-        let asked = self.asked();
-        assert_eq!(asked.request_api_key, ApiKey::SaslHandshake.code());
-        self.respond(&asked, &SaslHandshakeResponse::default(), now);
+        let header = self.next_header();
+        assert_eq!(header.request_api_key, ApiKey::SaslHandshake.code());
+        self.respond(&header, &SaslHandshakeResponse::default(), now);
         for (message, challenge, session_lifetime_ms) in
             [("hello", "which colour?", 0), ("blue", "welcome", 100_000)]
         {
-            let (asked, body) = self.request().expect("a message of the mechanism");
-            assert_eq!(asked.request_api_key, ApiKey::SaslAuthenticate.code());
+            let (header, body) = self.request().expect("a message of the mechanism");
+            assert_eq!(header.request_api_key, ApiKey::SaslAuthenticate.code());
             assert!(body.windows(message.len()).any(|w| w == message.as_bytes()));
             let response = SaslAuthenticateResponse {
                 auth_bytes: challenge.into(),
                 session_lifetime_ms,
                 ..SaslAuthenticateResponse::default()
             };
-            self.respond(&asked, &response, now);
+            self.respond(&header, &response, now);
         }
     }
 
@@ -333,9 +333,9 @@ impl Talk {
         let mut talk = Talk(Link::new(options(), Some(Box::new(Colour))));
         talk.0.call(heartbeat(1, at(30)), at(0));
         talk.0.connected(at(0));
-        let asked = talk.asked();
+        let header = talk.next_header();
         let apis = [(ApiKey::Heartbeat, 4), (ApiKey::SaslAuthenticate, 2)];
-        talk.respond(&asked, &versions(&apis), at(0));
+        talk.respond(&header, &versions(&apis), at(0));
         talk
     }
 }
@@ -346,19 +346,19 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     assert_eq!(talk.says(at(0)), [""; 0]);
     talk.lets_in(at(0));
     assert_eq!(talk.says(at(0)), ["opened"]);
-    let first = talk.asked();
+    let first = talk.next_header();
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
     talk.respond(&first, &HeartbeatResponse::default(), at(40));
     // One call is in flight and another is queued when re-authentication becomes due.
     talk.0.call(heartbeat(2, at(99)), at(84));
-    let second = talk.asked();
+    let second = talk.next_header();
     assert_eq!(talk.says(at(84)), ["1 answered"]);
     assert_eq!(talk.0.deadline(), at(85));
     assert_eq!(talk.says(at(85)), [""; 0]);
     talk.0.call(heartbeat(3, at(99)), at(85));
     talk.respond(&second, &HeartbeatResponse::default(), at(85));
     talk.lets_in(at(85));
-    let third = talk.asked();
+    let third = talk.next_header();
     assert_eq!(third.request_api_key, ApiKey::Heartbeat.code());
     talk.respond(&third, &HeartbeatResponse::default(), at(85));
     assert_eq!(talk.says(at(85)), ["2 answered", "opened", "3 answered"]);
@@ -367,12 +367,12 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
 #[test]
 fn a_rejected_login_closes_the_connection_with_its_reason() {
     let mut talk = Talk::with_login();
-    let asked = talk.asked();
+    let header = talk.next_header();
     let refusal = SaslHandshakeResponse {
         error_code: ErrorCode::UnsupportedSaslMechanism.code(),
         mechanisms: vec!["PLAIN".into(), "SCRAM-SHA-512".into()],
     };
-    talk.respond(&asked, &refusal, at(0));
+    talk.respond(&header, &refusal, at(0));
     let said = [
         "close: it does not support the SASL mechanism COLOUR; enabled mechanisms: PLAIN, SCRAM-SHA-512",
         "1 Unreachable",
@@ -401,19 +401,19 @@ fn a_login_that_waits_for_external_work_times_out() {
     let begun = || {
         let mut talk = Talk(Link::new(options(), Some(Box::new(Ticket))));
         talk.0.connected(at(0));
-        let asked = talk.asked();
+        let header = talk.next_header();
         let apis = [(ApiKey::SaslAuthenticate, 2)];
-        talk.respond(&asked, &versions(&apis), at(0));
-        let asked = talk.asked();
-        talk.respond(&asked, &SaslHandshakeResponse::default(), at(0));
+        talk.respond(&header, &versions(&apis), at(0));
+        let header = talk.next_header();
+        talk.respond(&header, &SaslHandshakeResponse::default(), at(0));
         talk
     };
     let mut talk = begun();
     assert!(talk.request().is_none(), "the ticket is not there yet");
     assert_eq!(talk.says(at(0)), ["ran an external login step"]);
-    let (asked, body) = talk.request().expect("the ticket");
+    let (header, body) = talk.request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
-    talk.respond(&asked, &SaslAuthenticateResponse::default(), at(0));
+    talk.respond(&header, &SaslAuthenticateResponse::default(), at(0));
     assert_eq!(talk.says(at(0)), ["opened"]);
 
     let mut talk = begun();

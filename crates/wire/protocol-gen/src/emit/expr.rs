@@ -94,8 +94,8 @@ impl When {
     }
 }
 
-pub fn when(wanted: Versions, within: Versions) -> When {
-    let both = wanted.intersect(within);
+pub fn when(versions: Versions, within: Versions) -> When {
+    let both = versions.intersect(within);
     if both.is_empty() {
         return When::Never;
     }

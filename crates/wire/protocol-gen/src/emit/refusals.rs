@@ -120,14 +120,14 @@ fn inside(
     r: &Struct,
     named: &str,
 ) -> Option<String> {
-    let (asked, response_list) = (only_list(q)?, only_list(r)?);
+    let (request_list, response_list) = (only_list(q)?, only_list(r)?);
     let Type::Struct(name) = element(response_list)? else {
         return None;
     };
-    let always = asked.versions == request.versions && asked.nullable.is_empty();
-    let entry = entry(request, element(asked)?, response, response.find(name))?;
+    let always = request_list.versions == request.versions && request_list.nullable.is_empty();
+    let entry = entry(request, element(request_list)?, response, response.find(name))?;
     let (module, list) = (names::snake(&response.name), names::field(&response_list.name));
-    let of = names::field(&asked.name);
+    let of = names::field(&request_list.name);
     always.then(|| {
         format!(
             "{module}::{} {{ {named}{list}: q.{of}.iter().map(|q| {entry}).collect(), ..Default::default() }}",

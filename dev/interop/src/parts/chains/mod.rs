@@ -67,7 +67,7 @@ pub fn run_long() -> Result<(), String> {
 
 fn compare(count: u64) -> Result<(), String> {
     let cases: Vec<Case> = (0..count).map(generate::case).collect();
-    let java_verdicts = ask_java(&cases)?;
+    let java_verdicts = run_java(&cases)?;
     let mut outcomes: BTreeMap<String, u64> = BTreeMap::new();
     let mut unexplained = Vec::new();
     for (seed, (case, line)) in cases.iter().zip(java_verdicts.lines()).enumerate() {
@@ -134,7 +134,7 @@ fn verdicts(case: &Case) -> Result<(Result<(), Rejection>, bool), String> {
 }
 
 /// Returns one line for each case. `Chains.java` describes the formats.
-fn ask_java(cases: &[Case]) -> Result<String, String> {
+fn run_java(cases: &[Case]) -> Result<String, String> {
     let options = "--add-exports=java.base/sun.security.util=ALL-UNNAMED";
     let mut child = java::start_piped_with("Chains", java::KAFKA, &[], options)?;
     let mut input = BufWriter::new(child.stdin.take().ok_or("no pipe to java")?);

@@ -202,7 +202,7 @@ impl Cluster {
             Err(refused) => refused.to_string(),
         };
         self.comparer
-            .ask(&["create", name, &pairs(own.iter().copied())], &result)
+            .compare(&["create", name, &pairs(own.iter().copied())], &result)
     }
 
     fn alter(
@@ -236,7 +236,7 @@ impl Cluster {
             .map(|(op, key, value)| format!("{}={key}={value}", format!("{op:?}").to_uppercase()))
             .collect();
         self.comparer
-            .ask(&["alter", kind.name(), name, &text.join("\u{1f}")], &result)
+            .compare(&["alter", kind.name(), name, &text.join("\u{1f}")], &result)
     }
 
     /// Returns the result of a change after validation by the broker and the controller.
@@ -280,7 +280,7 @@ impl Cluster {
         let entries = entries.map_err(|e| e.to_string())?;
         let result = lines(&entries, described);
         self.comparer
-            .ask(&["describe", kind.name(), name, until], &result)
+            .compare(&["describe", kind.name(), name, until], &result)
     }
 }
 

@@ -70,10 +70,10 @@ mod tests {
     fn a_line_is_a_series() {
         let page = parse("# HELP a b\na{x=\"1\",y=\"b c\"} 2.5\nup 1\n").unwrap();
         let said: Vec<String> = page.iter().map(|one| format!("{one:?}")).collect();
-        let wanted = [
+        let expected = [
             r#"(Series { name: "a", labels: {"x": "1", "y": "b c"} }, 2.5)"#,
             r#"(Series { name: "up", labels: {} }, 1.0)"#,
         ];
-        assert_eq!(said, wanted);
+        assert_eq!(said, expected);
     }
 }

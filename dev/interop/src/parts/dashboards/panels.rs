@@ -51,8 +51,8 @@ pub fn run() -> Result<(), String> {
         thread::sleep(Duration::from_secs(2));
     };
     if missing.is_empty() {
-        let asked = asked(&list).count();
-        println!("  {asked} metrics of four dashboards are there");
+        let count = queried(&list).count();
+        println!("  {count} metrics of four dashboards are there");
         for (name, why) in NOT_OURS {
             println!("  {name}… is left out: {why}");
         }
@@ -67,7 +67,7 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Returns the dashboard, metric and labels of each line that a node can export.
-fn asked(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
+fn queried(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
     let lines = list.lines().skip(1);
     let fields = lines.filter_map(|line| {
         let mut fields = line.split('\t');
@@ -89,7 +89,7 @@ fn missing(list: &str, pages: &[Page]) -> Vec<String> {
             series.name == *metric && is_whole
         })
     };
-    let missing = asked(list).filter(is_missing);
+    let missing = queried(list).filter(is_missing);
     missing
         .map(|(dashboard, metric, labels)| format!("{dashboard}: {metric} {labels:?}"))
         .collect()

@@ -94,15 +94,15 @@ fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
 }
 
 /// Returns a note if the exit status differs as well.
-pub fn status(wanted: &Seen, seen: &Seen) -> String {
-    match (wanted.status, seen.status) {
-        (wanted, seen) if wanted == seen => String::new(),
-        (wanted, seen) => format!(" (and the status is {seen}, not {wanted})"),
+pub fn status(expected: &Seen, seen: &Seen) -> String {
+    match (expected.status, seen.status) {
+        (expected, seen) if expected == seen => String::new(),
+        (expected, seen) => format!(" (and the status is {seen}, not {expected})"),
     }
 }
 
 /// Returns a line-by-line diff.
-pub fn difference(wanted: &Seen, seen: &Seen) -> String {
+pub fn difference(expected: &Seen, seen: &Seen) -> String {
     let mut text = String::new();
     let mut side = |mark: char, one: &Seen, other: &Seen| {
         if one.status != other.status {
@@ -119,15 +119,15 @@ pub fn difference(wanted: &Seen, seen: &Seen) -> String {
             let _ = writeln!(text, "    {mark} stderr: {}", one.complaint);
         }
     };
-    side('-', wanted, seen);
-    side('+', seen, wanted);
+    side('-', expected, seen);
+    side('+', seen, expected);
     if text.is_empty() {
-        let mut pairs = wanted.out.iter().zip(&seen.out);
-        let first = pairs.find(|(wanted, seen)| wanted != seen);
-        let (wanted, seen) = first.unzip();
+        let mut pairs = expected.out.iter().zip(&seen.out);
+        let first = pairs.find(|(expected, seen)| expected != seen);
+        let (expected, seen) = first.unzip();
         let _ = writeln!(
             text,
-            "    the same lines in another order: first {seen:?}, not {wanted:?}"
+            "    the same lines in another order: first {seen:?}, not {expected:?}"
         );
     }
     text

@@ -224,7 +224,7 @@ impl World {
             .map_err(|e| e.to_string())?;
         self.members.0.push((group.to_owned(), child));
         let bootstrap = self.place.bootstrap();
-        let ask = [
+        let describe = [
             "--bootstrap-server",
             &bootstrap,
             "--describe",
@@ -232,10 +232,10 @@ impl World {
             "--group",
             group,
         ];
-        let ask = ask.map(str::to_owned);
+        let describe = describe.map(str::to_owned);
         let limit = Instant::now() + JOIN_LIMIT;
         while !self
-            .ours("kafka-consumer-groups", &ask, "")?
+            .ours("kafka-consumer-groups", &describe, "")?
             .1
             .contains("Stable")
         {

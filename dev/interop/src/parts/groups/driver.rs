@@ -158,7 +158,7 @@ impl Driver {
             rights: None,
         };
         let now = self.now();
-        request.ask(&mut self.coordinator, (), context, now);
+        request.dispatch(&mut self.coordinator, (), context, now);
         self.carry_out().expect("a heartbeat is answered at once")
     }
 

@@ -72,7 +72,7 @@ impl History {
                 }
             }
             4 if !self.alike && !self.members.is_empty() => {
-                let topics = self.wanted();
+                let topics = self.random_subscription();
                 let at = self.some_member();
                 if self.members[at].generation == self.generation {
                     self.members[at].topics = topics;
@@ -97,7 +97,7 @@ impl History {
 
     /// Never empty, because Kafka's sticky assignors assign topics to a member without subscriptions if they see it
     /// first.
-    fn wanted(&mut self) -> BTreeSet<Str> {
+    fn random_subscription(&mut self) -> BTreeSet<Str> {
         let mut topics: BTreeSet<Str> = self.topics.keys().cloned().collect();
         if !self.alike {
             topics.retain(|_| self.prng.chance(2, 3));
@@ -112,7 +112,7 @@ impl History {
     fn join(&mut self) {
         let id = Uuid::random(&mut self.prng).to_string();
         let instance = format!("i{}", &id[..4]);
-        let topics = self.wanted();
+        let topics = self.random_subscription();
         self.members.push(Member {
             instance_id: self.prng.chance(1, 4).then(|| instance.into()),
             id: id.into(),
@@ -145,9 +145,9 @@ impl History {
             let instance = member.instance_id.as_deref().unwrap_or("-");
             tell(format!("member {} {instance} {hex}", member.id));
         }
-        let mut wanted = self.topics.clone();
-        wanted.retain(|topic, _| self.members.iter().any(|m| m.topics.contains(topic)));
-        let assignment = self.assignor.assign(&self.members, &wanted);
+        let mut subscribed = self.topics.clone();
+        subscribed.retain(|topic, _| self.members.iter().any(|m| m.topics.contains(topic)));
+        let assignment = self.assignor.assign(&self.members, &subscribed);
         for (id, partitions) in &assignment {
             for (topic, partition) in partitions {
                 tell(format!("gets {id} {topic}:{partition}"));

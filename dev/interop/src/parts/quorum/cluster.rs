@@ -293,12 +293,12 @@ impl Cluster {
     pub fn until<T>(
         &self,
         what: &str,
-        mut ask: impl FnMut() -> Result<Option<T>, String>,
+        mut poll: impl FnMut() -> Result<Option<T>, String>,
     ) -> Result<T, String> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            let asked = ask();
-            match asked {
+            let result = poll();
+            match result {
                 Ok(Some(found)) => return Ok(found),
                 Ok(None) if Instant::now() < deadline => {}
                 Err(_) if Instant::now() < deadline => {}
@@ -412,8 +412,8 @@ impl Cluster {
     }
 
     /// Waits until a broker sees these brokers and no others as alive.
-    pub fn wait_alive(&self, asked: u16, ids: &[u16]) -> Result<(), String> {
-        let bootstrap = self.broker(asked);
+    pub fn wait_alive(&self, broker_id: u16, ids: &[u16]) -> Result<(), String> {
+        let bootstrap = self.broker(broker_id);
         self.until(&format!("brokers {ids:?} are alive"), || {
             let words = ["list-endpoints", "--bootstrap-server", &bootstrap];
             let out = tool("kafka-cluster", &words)?;
@@ -426,8 +426,8 @@ impl Cluster {
     }
 
     /// Creates a topic through a broker, with one partition for each list of replicas.
-    pub fn create(&self, asked: u16, topic: &str, assignment: &str) -> Result<(), String> {
-        let bootstrap = self.broker(asked);
+    pub fn create(&self, broker_id: u16, topic: &str, assignment: &str) -> Result<(), String> {
+        let bootstrap = self.broker(broker_id);
         let words = [
             "--bootstrap-server",
             &bootstrap,
@@ -441,8 +441,8 @@ impl Cluster {
     }
 
     /// Elects the preferred leader of every partition.
-    pub fn elect_preferred(&self, asked: u16) -> Result<(), String> {
-        let bootstrap = self.broker(asked);
+    pub fn elect_preferred(&self, broker_id: u16) -> Result<(), String> {
+        let bootstrap = self.broker(broker_id);
         let words = [
             "--bootstrap-server",
             &bootstrap,
@@ -454,8 +454,8 @@ impl Cluster {
     }
 
     /// Leader and in-sync replicas of each partition, as a broker sees them.
-    pub fn partitions(&self, asked: u16, topic: &str) -> Result<Vec<(String, String)>, String> {
-        let bootstrap = self.broker(asked);
+    pub fn partitions(&self, broker_id: u16, topic: &str) -> Result<Vec<(String, String)>, String> {
+        let bootstrap = self.broker(broker_id);
         let words = [
             "--bootstrap-server",
             &bootstrap,
@@ -483,11 +483,11 @@ impl Cluster {
 
     /// Waits until every partition of the topic has this leader and these in-sync replicas, as a broker sees them. An
     /// empty leader means any.
-    pub fn wait_led(&self, asked: u16, topic: &str, leader: &str, isr: &str) -> Result<(), String> {
+    pub fn wait_led(&self, broker_id: u16, topic: &str, leader: &str, isr: &str) -> Result<(), String> {
         self.until(
             &format!("{topic} is led by {leader:?}, in sync {isr}"),
             || {
-                let rows = self.partitions(asked, topic)?;
+                let rows = self.partitions(broker_id, topic)?;
                 let right = rows
                     .iter()
                     .all(|row| (leader.is_empty() || row.0 == leader) && row.1 == isr);

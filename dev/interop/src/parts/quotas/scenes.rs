@@ -154,7 +154,7 @@ impl Scenes {
         let mut wire = self.connect("busy")?;
         let mut told = Vec::new();
         for _ in 0..6 {
-            let response = wire.ask(8, &MetadataRequest::default())?;
+            let response = wire.call(8, &MetadataRequest::default())?;
             told.push(i64::from(response.throttle_time_ms));
         }
         // Milena's throttle time covers only earlier requests, whereas Apache Kafka's includes the current one.
@@ -196,7 +196,7 @@ impl Scenes {
         thread::sleep(APPLIED);
         let closed_after = |_| {
             let begun = Instant::now();
-            let response = self.connect("setup")?.ask(8, &MetadataRequest::default());
+            let response = self.connect("setup")?.call(8, &MetadataRequest::default());
             Ok(response.map_or(begun.elapsed().as_millis() as i64, |_| 0))
         };
         let closed_after: Result<Vec<i64>, String> = (0..14).map(closed_after).collect();
@@ -239,7 +239,7 @@ fn set(
         entries: vec![entry],
         validate_only: false,
     };
-    let response = setup.ask(1, &request)?;
+    let response = setup.call(1, &request)?;
     match response.entries[0].error_code {
         0 => Ok(()),
         _ => Err(format!("{response:?}")),
@@ -270,7 +270,7 @@ fn produce(wire: &mut Wire, bytes: usize) -> Result<i64, String> {
         topic_data: vec![topic],
         ..ProduceRequest::default()
     };
-    let response = wire.ask(9, &request)?;
+    let response = wire.call(9, &request)?;
     match response.responses[0].partition_responses[0].error_code {
         0 => Ok(i64::from(response.throttle_time_ms)),
         _ => Err(format!("{response:?}")),
@@ -298,7 +298,7 @@ fn fetch(wire: &mut Wire) -> Result<(i64, i64), String> {
         topics: vec![topic],
         ..FetchRequest::default()
     };
-    let response = wire.ask(11, &request)?;
+    let response = wire.call(11, &request)?;
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let records = partitions.filter_map(|partition| partition.records.as_ref());
     let bytes = records.map(|records| records.len() as i64).sum();
@@ -323,7 +323,7 @@ fn create(
         timeout_ms: TIMEOUT_MS,
         ..CreateTopicsRequest::default()
     };
-    let response = wire.ask(version, &request)?;
+    let response = wire.call(version, &request)?;
     Ok((response.topics[0].error_code, response.throttle_time_ms))
 }
 
@@ -343,7 +343,7 @@ fn grow(
         timeout_ms: TIMEOUT_MS,
         validate_only: false,
     };
-    let response = wire.ask(version, &request)?;
+    let response = wire.call(version, &request)?;
     Ok((response.results[0].error_code, response.throttle_time_ms))
 }
 
@@ -353,6 +353,6 @@ fn delete(wire: &mut Wire, name: &'static str, version: i16) -> Result<(i16, i32
         timeout_ms: TIMEOUT_MS,
         ..DeleteTopicsRequest::default()
     };
-    let response = wire.ask(version, &request)?;
+    let response = wire.call(version, &request)?;
     Ok((response.responses[0].error_code, response.throttle_time_ms))
 }

@@ -27,7 +27,7 @@ impl Wire {
         })
     }
 
-    pub fn ask<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, String> {
+    pub fn call<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response, String> {
         let failed = |e: &dyn std::fmt::Display| format!("{:?} v{version}: {e}", R::API_KEY);
         let client_id = Some(self.client_id.clone());
         let frame = call::encode(request, version, 7, client_id).map_err(|e| failed(&e))?;

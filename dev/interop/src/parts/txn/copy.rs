@@ -158,12 +158,12 @@ impl Run {
         let Size { records, rounds } = self.size;
         let lines = self.java(&["check", &self.bootstrap, "in"])?;
         // The numbers of records, misplaced records and distinct last numbers, and the sum of the last numbers.
-        let wanted = format!("read_committed {records} 0 1 {records}");
+        let expected = format!("read_committed {records} 0 1 {records}");
         let [committed, all] = &lines[..] else {
             return Err(format!("the check says {lines:?}"));
         };
-        if *committed != wanted {
-            return Err(format!("the copy is {committed:?} instead of {wanted:?}"));
+        if *committed != expected {
+            return Err(format!("the copy is {committed:?} instead of {expected:?}"));
         }
         let written: u64 = all
             .split(' ')

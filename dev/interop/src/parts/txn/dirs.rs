@@ -157,15 +157,15 @@ fn back(clients: &mut Clients) -> Result<(), String> {
 }
 
 /// Polls until the command returns the expected reply.
-pub fn eventually(clients: &mut Clients, command: &str, wanted: &str) -> Result<(), String> {
+pub fn eventually(clients: &mut Clients, command: &str, expected: &str) -> Result<(), String> {
     let deadline = Instant::now() + IN_TIME;
     loop {
         let said = clients.say(command)?;
-        if said == wanted {
+        if said == expected {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("{command}: still {said:?}, not {wanted:?}"));
+            return Err(format!("{command}: still {said:?}, not {expected:?}"));
         }
         std::thread::sleep(Duration::from_millis(100));
     }

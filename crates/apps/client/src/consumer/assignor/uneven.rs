@@ -22,7 +22,7 @@ struct BalancedAssignment<'a> {
 
 pub fn assign(input: &AssignorInput) -> Vec<BTreeSet<TopicPartition>> {
     let mut assignment = BalancedAssignment::new(input);
-    let revokes = assignment.drop_unwanted();
+    let revokes = assignment.revoke_unsubscribed();
     let all = assignment.all_partitions();
     let free = all.iter().filter(|at| !assignment.owners.contains_key(*at));
     let free: Vec<TopicPartition> = free.cloned().collect();
@@ -72,7 +72,7 @@ impl<'a> BalancedAssignment<'a> {
     }
 
     /// Revokes partitions whose owner does not subscribe to their topic any more. Returns whether there were any.
-    fn drop_unwanted(&mut self) -> bool {
+    fn revoke_unsubscribed(&mut self) -> bool {
         let mut dropped = false;
         for (at, partitions) in self.assigned.iter_mut().enumerate() {
             let member = self.input.members[at];

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::filter::{From, RecordFilter};
 use super::search::Search;
 use super::transactions::Outcome;
-use crate::ask;
+use crate::queries;
 use crate::trouble::Trouble;
 use crate::visit::{Page, Shown, Visit};
 
@@ -23,7 +23,7 @@ pub const PAGE: Page = Page {
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
-    let topic = ask::topic(&mut visit.client, &name).await?;
+    let topic = queries::topic(&mut visit.client, &name).await?;
     let mut filter = RecordFilter::of(&visit)?;
     let part = visit.field("part").to_owned();
     if !part.is_empty() {

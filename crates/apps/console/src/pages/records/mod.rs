@@ -17,7 +17,7 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_web::{Pairs, Pieces, path};
 
 use super::topic::tabs;
-use crate::ask;
+use crate::queries;
 use crate::parts::{bytes, choice, count, field, many, search as search_form, trouble};
 use crate::schemas;
 use crate::trouble::Trouble;
@@ -42,7 +42,7 @@ const TABLE_END: &str = "</tbody></table></div>";
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
-    let topic = ask::topic(&mut visit.client, &name).await?;
+    let topic = queries::topic(&mut visit.client, &name).await?;
     let filter = RecordFilter::of(&visit)?;
     let form = Form::of(visit.field("as"));
     let decodes = matches!(form, Form::Any | Form::Json);

@@ -10,7 +10,7 @@ use milena_protocol::Str;
 use milena_web::path;
 
 use super::super::topic::tabs;
-use crate::ask;
+use crate::queries;
 use crate::parts::{Button, field, form, hidden, long_field, switch, trouble};
 use crate::schemas;
 use crate::trouble::Trouble;
@@ -33,7 +33,7 @@ const LINE: &str = "--topic {topic}[?value-subject  --schema-registry {registry}
 
 async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     let name = visit.names[0].clone();
-    ask::topic(&mut visit.client, &name).await?;
+    queries::topic(&mut visit.client, &name).await?;
     if visit.form.is_none() {
         return Shown::page(name.clone(), page(&visit, &name, html! {}).await);
     }

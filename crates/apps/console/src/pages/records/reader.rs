@@ -7,7 +7,7 @@ use milena_client::Error;
 use milena_client::consumer::{Consumer, ConsumerConfig, ConsumerRecord, Start, Subscription};
 use tokio::time::Instant;
 
-use crate::ask::Partition;
+use crate::queries::Partition;
 use crate::session::Session;
 use crate::visit::new_client;
 

@@ -15,7 +15,7 @@ use super::filter::{From, RecordFilter};
 use super::reader::Reader;
 use super::transactions::{Outcome, Transactions};
 use super::unescape::unescaped;
-use crate::ask::{Partition, Time, offsets};
+use crate::queries::{Partition, Time, offsets};
 use crate::schemas;
 use crate::session::Session;
 use crate::trouble::Trouble;

@@ -46,10 +46,10 @@ async fn list(visit: Visit) -> Result<Shown, Trouble> {
         return compatibility::change(&visit, &api, None, LIST.path).await;
     }
     let all = api.get("/subjects").await?;
-    let wanted = visit.field("name").to_lowercase();
+    let filter = visit.field("name").to_lowercase();
     let names = all.items().iter().filter_map(Json::as_str);
     let names: Vec<&str> = names
-        .filter(|it| it.to_lowercase().contains(&wanted))
+        .filter(|it| it.to_lowercase().contains(&filter))
         .collect();
     let from = visit.field("from").parse().unwrap_or(0);
     let mut rows = Vec::new();

@@ -24,7 +24,7 @@ impl Script {
                 topics,
             }],
         };
-        let decision = self.harness.ask(request, 0);
+        let decision = self.harness.send(request, 0);
         let response: AssignReplicasToDirsResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, None)];
         for topic in response.directories.iter().flat_map(|d| &d.topics) {
@@ -41,8 +41,8 @@ impl Script {
 
     pub(super) fn elect_leaders(&mut self, words: &Words) -> String {
         use elect_leaders_request::TopicPartitions;
-        let wanted = words.plain.iter().filter(|w| w.contains('-'));
-        let topics = wanted.map(|word| {
+        let requested = words.plain.iter().filter(|w| w.contains('-'));
+        let topics = requested.map(|word| {
             let (topic, partition) = topic_partition(word);
             TopicPartitions {
                 topic: Str::copy(topic),
@@ -58,7 +58,7 @@ impl Script {
             topic_partitions: (!words.has("all")).then(|| topics.collect()),
             timeout_ms: 0,
         };
-        let decision = self.harness.ask(request, 2);
+        let decision = self.harness.send(request, 2);
         let response: ElectLeadersResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, None)];
         for topic in &response.replica_election_results {
@@ -86,7 +86,7 @@ impl Script {
             }],
             ..AlterPartitionReassignmentsRequest::default()
         };
-        let decision = self.harness.ask(request, 1);
+        let decision = self.harness.send(request, 1);
         let response: AlterPartitionReassignmentsResponse = response_of(decision.clone());
         let p = &response.responses[0].partitions[0];
         self.decision_text(&[error(p.error_code, p.error_message.as_ref())], &decision)
@@ -94,7 +94,7 @@ impl Script {
 
     pub(super) fn reassignments(&mut self) -> String {
         let request = ListPartitionReassignmentsRequest::default();
-        let decision = self.harness.ask(request, 0);
+        let decision = self.harness.send(request, 0);
         let response: ListPartitionReassignmentsResponse = response_of(decision.clone());
         let mut facts = Vec::new();
         for topic in &response.topics {

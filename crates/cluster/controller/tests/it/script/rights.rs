@@ -28,7 +28,7 @@ impl Script {
             }
         };
         let creations = text.split_whitespace().map(creation).collect();
-        let decision = self.harness.ask(CreateAclsRequest { creations }, 3);
+        let decision = self.harness.send(CreateAclsRequest { creations }, 3);
         let response: CreateAclsResponse = response_of(decision.clone());
         for (record, _) in &decision.records {
             if let MetadataRecord::AccessControlEntry(acl) = record {
@@ -56,7 +56,7 @@ impl Script {
             permission_type: code!(Permission, given("permission")),
         };
         let filters = vec![filter];
-        let decision = self.harness.ask(DeleteAclsRequest { filters }, 3);
+        let decision = self.harness.send(DeleteAclsRequest { filters }, 3);
         let response: DeleteAclsResponse = response_of(decision.clone());
         let result = &response.filter_results[0];
         let told = error(result.error_code, result.error_message.as_ref());
@@ -80,7 +80,7 @@ impl Script {
             renewers: renewers.into_iter().map(renewer).collect(),
             max_lifetime_ms: words.number("life").unwrap_or(-1),
         };
-        let decision = self.harness.ask(request, 3);
+        let decision = self.harness.send(request, 3);
         let made: CreateDelegationTokenResponse = response_of(decision.clone());
         let mut fact = error(made.error_code, None);
         if made.error_code == 0 {
@@ -106,7 +106,7 @@ impl Script {
             hmac: self.hmac(words),
             renew_period_ms: words.number("for").unwrap_or(-1),
         };
-        let decision = self.harness.ask(request, 2);
+        let decision = self.harness.send(request, 2);
         let renewed: RenewDelegationTokenResponse = response_of(decision.clone());
         let told = error(renewed.error_code, None);
         let fact = format!("{told} {}", renewed.expiry_timestamp_ms);
@@ -118,7 +118,7 @@ impl Script {
             hmac: self.hmac(words),
             expiry_time_period_ms: words.number("for").unwrap_or(-1),
         };
-        let decision = self.harness.ask(request, 2);
+        let decision = self.harness.send(request, 2);
         let expired: ExpireDelegationTokenResponse = response_of(decision.clone());
         let told = error(expired.error_code, None);
         let fact = format!("{told} {}", expired.expiry_timestamp_ms);

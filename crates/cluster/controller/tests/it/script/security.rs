@@ -45,7 +45,7 @@ impl Script {
             entries: text.split(';').map(entry).collect(),
             validate_only,
         };
-        let decision = self.harness.ask(request, 1);
+        let decision = self.harness.send(request, 1);
         let response: AlterClientQuotasResponse = response_of(decision.clone());
         let line = |entry: &alter_client_quotas_response::EntryData| {
             let parts = entry.entity.iter();
@@ -83,7 +83,7 @@ impl Script {
                 }),
             }
         }
-        let decision = self.harness.ask(request, 0);
+        let decision = self.harness.send(request, 0);
         let response: AlterUserScramCredentialsResponse = response_of(decision.clone());
         let line =
             |result: &alter_user_scram_credentials_response::AlterUserScramCredentialsResult| {

@@ -162,7 +162,7 @@ fn a_takeover_survives_a_crash_at_each_request() {
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
-    for nth in 0..visitor.asked() {
+    for nth in 0..visitor.request_count() {
         for (is_carried_out, comes_back_first) in
             [(false, false), (false, true), (true, false), (true, true)]
         {
@@ -222,12 +222,12 @@ fn an_old_broker_may_start_at_any_time() {
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
-    for nth in 0..visitor.asked() {
+    for nth in 0..visitor.request_count() {
         let zookeeper = old_zookeeper();
         let broker = Rc::new(RefCell::new(None));
         let kept = broker.clone();
-        let before = move |asked: u32, zookeeper: &Shared| {
-            if asked == nth && kept.borrow().is_none() {
+        let before = move |sent: u32, zookeeper: &Shared| {
+            if sent == nth && kept.borrow().is_none() {
                 let mut old = Visitor::new(zookeeper);
                 let told = br#"{"version":4,"host":"kafka3","port":9092}"#.to_vec();
                 old.create("/brokers/ids/3", Some(told), Mode::Ephemeral)
@@ -288,7 +288,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
             None => zookeeper.borrow_mut().forget(),
             Some((path, data)) => {
                 let mut old = Visitor::new(&zookeeper);
-                let _ = old.ask(Request::Delete {
+                let _ = old.call(Request::Delete {
                     path: path.to_owned(),
                     version: milena_zookeeper::ANY_VERSION,
                 });
@@ -297,7 +297,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
                     data: Some(data.clone()),
                     version: milena_zookeeper::ANY_VERSION,
                 };
-                if old.ask(set).is_err() {
+                if old.call(set).is_err() {
                     old.create(path, Some(data), Mode::Persistent)
                         .expect("it is made");
                 }
@@ -310,8 +310,8 @@ fn obstacles_are_reported_and_nothing_is_modified() {
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
-    let forbidden = move |asked: u32, _: &Shared| {
-        if asked >= 7 {
+    let forbidden = move |sent: u32, _: &Shared| {
+        if sent >= 7 {
             Err(Code::NoAuth)
         } else {
             Ok(())

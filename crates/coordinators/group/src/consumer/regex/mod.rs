@@ -71,7 +71,7 @@ impl Regex {
                 State::Fork(one, other) => waiting.extend([other, one]),
                 State::Begin if at == 0 => waiting.push(state + 1),
                 State::End if at == text.len() => waiting.push(state + 1),
-                State::Word(wanted) if is_edge(text, at) == wanted => waiting.push(state + 1),
+                State::Word(required) if is_edge(text, at) == required => waiting.push(state + 1),
                 State::Begin | State::End | State::Word(_) => {}
             }
         }
@@ -125,7 +125,7 @@ fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
         Node::Class(mask) => states.push(State::Class(*mask)),
         Node::Begin => states.push(State::Begin),
         Node::End => states.push(State::End),
-        Node::Word(wanted) => states.push(State::Word(*wanted)),
+        Node::Word(required) => states.push(State::Word(*required)),
         Node::Sequence(nodes) => {
             for node in nodes {
                 compile(node, states)?;

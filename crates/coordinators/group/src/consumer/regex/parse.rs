@@ -46,14 +46,14 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn eat(&mut self, wanted: char) -> bool {
-        self.rest.next_if_eq(&wanted).is_some()
+    fn eat(&mut self, expected: char) -> bool {
+        self.rest.next_if_eq(&expected).is_some()
     }
 
     /// Consumes the text if it comes next.
-    fn eat_all(&mut self, wanted: &str) -> bool {
+    fn eat_all(&mut self, expected: &str) -> bool {
         let mut ahead = self.rest.clone();
-        let there = wanted.chars().all(|c| ahead.next() == Some(c));
+        let there = expected.chars().all(|c| ahead.next() == Some(c));
         if there {
             self.rest = ahead;
         }
@@ -468,9 +468,9 @@ fn beyond_ascii(c: char) -> u128 {
     }
 }
 
-fn mask_of(wanted: impl Fn(&char) -> bool) -> u128 {
+fn mask_of(predicate: impl Fn(&char) -> bool) -> u128 {
     let all = (0..128u8).map(char::from);
-    all.filter(wanted).map(bit).fold(0, |a, b| a | b)
+    all.filter(predicate).map(bit).fold(0, |a, b| a | b)
 }
 
 fn folded(mask: u128) -> u128 {

@@ -18,8 +18,8 @@ use milena_protocol::{
 use tracing::warn;
 
 use super::{check_topic, invalid};
-use crate::api::{Amends, Broker, Caller, Operation, Outbox, Resource, controller_ask};
-use crate::events::ask::Then;
+use crate::api::{Amends, Broker, Caller, Operation, Outbox, Resource, controller_call};
+use crate::events::controller_call::Then;
 use crate::view::View;
 use crate::view::configs::Own;
 use crate::view::loggers::Refusal;
@@ -141,10 +141,10 @@ fn store(
         }],
         ..IncrementalAlterConfigsRequest::default()
     };
-    let caller = caller.asking(ApiKey::IncrementalAlterConfigs);
-    let mut ask = controller_ask(view, &caller, request, None, Amends::default());
-    ask.then = Some(Arc::new(Stored));
-    out.posts.push(view.route(ask));
+    let caller = caller.for_api(ApiKey::IncrementalAlterConfigs);
+    let mut call = controller_call(view, &caller, request, None, Amends::default());
+    call.then = Some(Arc::new(Stored));
+    out.posts.push(view.route(call));
 }
 
 /// The client already has its response, so a failure can only be logged.

@@ -9,7 +9,7 @@ use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::survey::next_record::{Lookup, NextRecord, Read};
 use crate::survey::{Named, Position, Survey};
@@ -46,7 +46,7 @@ impl Calls {
         self.by_tag.is_empty()
     }
 
-    pub fn ask_ends(&mut self, of: BrokerId, partitions: Vec<Named>, now: Now, out: &mut Outbox) {
+    pub fn request_end_offsets(&mut self, of: BrokerId, partitions: Vec<Named>, now: Now, out: &mut Outbox) {
         let request = list_offsets(partitions, LATEST);
         self.call(of, request, Call::Ends, now, out);
     }
@@ -100,7 +100,7 @@ impl Calls {
             Lane::Survey,
             request,
             deadline,
-            Asker::SURVEY,
+            Requester::SURVEY,
             self.last,
         );
         out.call(PeerCall {
@@ -234,11 +234,11 @@ fn advance(next: &mut NextRecord, data: PartitionData) -> Option<i64> {
 
 /// Groups consecutive partitions of the same topic.
 fn by_topic<A, P>(
-    asked: impl IntoIterator<Item = A>,
+    items: impl IntoIterator<Item = A>,
     one: impl Fn(A) -> (Str, P),
 ) -> Vec<(Str, Vec<P>)> {
     let mut topics: Vec<(Str, Vec<P>)> = Vec::new();
-    for (topic, partition) in asked.into_iter().map(one) {
+    for (topic, partition) in items.into_iter().map(one) {
         match topics.last_mut().filter(|(name, _)| *name == topic) {
             Some((_, partitions)) => partitions.push(partition),
             None => topics.push((topic, vec![partition])),

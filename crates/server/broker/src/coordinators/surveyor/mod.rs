@@ -27,9 +27,9 @@ use crate::survey::{Growth, Named, SharePlace, Survey};
 use leaders::Calls;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
-const WANTED_FOR: Duration = Duration::from_secs(180);
+const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
-const HISTORY_WANTED_FOR: Duration = Duration::from_secs(24 * 3600);
+const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// A little less than a minute, so that each minute has a sample.
 const HISTORY_EVERY: Duration = Duration::from_secs(55);
 /// Surveying many offsets is slow, so the next survey is delayed by one second per this many offsets.
@@ -42,7 +42,7 @@ const SHARES_PATIENCE: Duration = Duration::from_secs(2);
 /// The mailbox that surveys the coordinators.
 pub struct Surveyor {
     broker: Broker,
-    wanted_until: Instant,
+    metrics_until: Instant,
     history_until: Instant,
     /// The previous survey, which records how the partitions have grown.
     last: Option<Arc<Survey>>,
@@ -80,7 +80,7 @@ impl Surveyor {
         drop(layers);
         Surveyor {
             broker,
-            wanted_until: Instant::ZERO,
+            metrics_until: Instant::ZERO,
             history_until,
             last: None,
             next,
@@ -95,15 +95,15 @@ impl Surveyor {
         }
     }
 
-    fn wanted(&mut self, now: Now) {
-        if now.mono >= self.wanted_until {
+    fn on_metrics_requested(&mut self, now: Now) {
+        if now.mono >= self.metrics_until {
             self.next = now.mono;
         }
-        self.wanted_until = now.mono + WANTED_FOR;
+        self.metrics_until = now.mono + SCRAPE_IDLE_TIMEOUT;
     }
 
-    fn history_wanted(&mut self, now: Now) {
-        self.history_until = self.history_until.max(now.mono + HISTORY_WANTED_FOR);
+    fn on_history_requested(&mut self, now: Now) {
+        self.history_until = self.history_until.max(now.mono + HISTORY_IDLE_TIMEOUT);
         if self.next == Instant::NEVER {
             self.next = now.mono;
         }
@@ -125,7 +125,7 @@ impl Surveyor {
 
     /// Drops data that was not requested recently, and starts a survey for the rest.
     fn due(&mut self, now: Now, out: &mut Outbox) {
-        let for_metrics = now.mono < self.wanted_until;
+        let for_metrics = now.mono < self.metrics_until;
         if !for_metrics {
             self.shares.clear();
             self.broker.surveyed.set(None);
@@ -204,7 +204,7 @@ impl Surveyor {
             survey.partitions.insert(name, growth);
         }
         for (leader, partitions) in elsewhere {
-            self.calls.ask_ends(leader, partitions, now, out);
+            self.calls.request_end_offsets(leader, partitions, now, out);
         }
         self.begun = Some(Begun {
             survey,
@@ -243,8 +243,8 @@ impl Surveyor {
         }
         self.broker.surveyed.add_to_history(&survey, now);
         // Clear the result when scraping stops, so that a later scrape does not see stale values.
-        let is_wanted = now.mono < self.wanted_until;
-        self.broker.surveyed.set(is_wanted.then(|| survey.clone()));
+        let is_scraped = now.mono < self.metrics_until;
+        self.broker.surveyed.set(is_scraped.then(|| survey.clone()));
         self.last = Some(survey);
     }
 
@@ -288,8 +288,8 @@ impl Mailbox for Surveyor {
 
     fn step(&mut self, event: SurveyEvent, now: Now, out: &mut Outbox) {
         match event {
-            SurveyEvent::Wanted => self.wanted(now),
-            SurveyEvent::HistoryWanted => self.history_wanted(now),
+            SurveyEvent::MetricsRequested => self.on_metrics_requested(now),
+            SurveyEvent::HistoryRequested => self.on_history_requested(now),
             SurveyEvent::Groups(seen) if seen.awaits_shares => {
                 self.held = Some((now.mono + SHARES_PATIENCE, seen));
             }

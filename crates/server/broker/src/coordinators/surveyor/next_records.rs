@@ -102,7 +102,7 @@ fn search(
     next.skip_to(hosted.partition.offsets().log_start.0);
     for _ in 0..READS_PER_LOOKUP_MAX {
         let before = *next;
-        let wanted = PartitionRead {
+        let request = PartitionRead {
             offset: Offset(next.offset),
             bytes_max: READ_BYTES,
             at_least_one: true,
@@ -115,11 +115,11 @@ fn search(
         };
         let read = ConsumerRead {
             hosted,
-            wanted,
+            request,
             remote_bytes_max: READ_BYTES,
             now,
         };
-        let read_local = |wanted| hosted.partition.read(wanted);
+        let read_local = |request| hosted.partition.read(request);
         let (result, remote) = broker.remote_reads.read(read, read_local, out).ok()?;
         let slice = match remote {
             Some(RemoteRead::Records(batches)) => Some(batches.slice()),

@@ -46,14 +46,14 @@ impl Publisher {
         now: Now,
         out: &mut Outbox,
     ) -> Option<Arc<Hosted>> {
-        let wanted = assigned.directory(self.me().0).unwrap_or(Uuid::ZERO);
+        let assigned_dir = assigned.directory(self.me().0).unwrap_or(Uuid::ZERO);
         let settings = self.settings(image, &name.topic);
         let options = self.broker.view.log_options(&settings, id);
         let sizes = &mut self.dir_sizes;
         let placed = self
             .broker
             .partitions
-            .place(name, id.topic_id, wanted, sizes);
+            .place(name, id.topic_id, assigned_dir, sizes);
         let opened = placed.and_then(|index| match index {
             Some(index) => Ok(Some((index, self.open_log(index, id, name, options, now)?))),
             None => Ok(None), // as it was when the directory failed
@@ -89,7 +89,7 @@ impl Publisher {
         if let Some(size) = self.dir_sizes.get_mut(index) {
             *size += 1;
         }
-        if wanted != self.broker.partitions.dirs.get(index).id {
+        if assigned_dir != self.broker.partitions.dirs.get(index).id {
             out.post(MovesEvent::TellDirectory(id));
         }
         Some(hosted)

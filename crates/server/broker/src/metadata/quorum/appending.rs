@@ -11,7 +11,7 @@ use milena_raft::{Event, Fault, NotAppended, batches_of};
 use tracing::error;
 
 use super::{Parked, Quorum};
-use crate::events::ask::Ask;
+use crate::events::controller_call::ControllerCall;
 use crate::events::reply::Outbox;
 
 /// The controller's backoff when the disk is full.
@@ -29,7 +29,7 @@ impl Quorum {
     pub(super) fn append(
         &mut self,
         decision: Decision,
-        ask: Option<Box<Ask>>,
+        call: Option<Box<ControllerCall>>,
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), Fault> {
@@ -39,7 +39,7 @@ impl Quorum {
             self.carry_out(effects, now, out)?;
             self.controller.set_kraft_version(self.raft.kraft_version());
         }
-        let changes = self.note_changes(&decision, ask.as_deref());
+        let changes = self.note_changes(&decision, call.as_deref());
         let records_max = if decision.atomic {
             usize::MAX
         } else {
@@ -50,15 +50,15 @@ impl Quorum {
             .chunks(records_max.min(decision.records.len().max(1)))
         {
             if let Err(undone) = self.append_some(records, decision.atomic, now, out)? {
-                self.give_up(undone, ask, now, out);
+                self.give_up(undone, call, now, out);
                 return Ok(());
             }
         }
         let until = self.raft.log().end_offset();
         self.controller.batch_end(until);
         self.tell_later(changes, until);
-        if let (Some(ask), Some(response)) = (ask, decision.response) {
-            let parked = Parked { ask, response };
+        if let (Some(call), Some(response)) = (call, decision.response) {
+            let parked = Parked { call, response };
             self.parked.entry(until).or_default().push(parked);
             self.release(out);
         }
@@ -129,17 +129,17 @@ impl Quorum {
 
     /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
     /// unchanged.
-    fn give_up(&mut self, undone: Undone, ask: Option<Box<Ask>>, now: Now, out: &mut Outbox) {
+    fn give_up(&mut self, undone: Undone, call: Option<Box<ControllerCall>>, now: Now, out: &mut Outbox) {
         let code = match undone {
             Undone::NotActive => {
-                if let Some(ask) = ask {
-                    self.pass_on(ask, out);
+                if let Some(call) = call {
+                    self.pass_on(call, out);
                 }
                 return;
             }
             Undone::TooLarge => {
                 reached("a request asks for more than a metadata batch holds");
-                if ask.is_none() {
+                if call.is_none() {
                     error!("the controller's records exceed the maximum metadata batch size");
                 }
                 ErrorCode::PolicyViolation
@@ -150,8 +150,8 @@ impl Quorum {
                 ErrorCode::KafkaStorageError
             }
         };
-        if let Some(ask) = ask {
-            ask.refuse(code, out);
+        if let Some(call) = call {
+            call.refuse(code, out);
         }
     }
 

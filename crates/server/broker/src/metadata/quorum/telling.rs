@@ -5,13 +5,13 @@ use milena_controller::{Decision, LogLine};
 use tracing::{info, warn};
 
 use super::Quorum;
-use crate::events::ask::Ask;
+use crate::events::controller_call::ControllerCall;
 
 impl Quorum {
     /// Notes what a decision changes, before its records are replayed.
-    pub(super) fn note_changes(&self, decision: &Decision, ask: Option<&Ask>) -> Vec<LogLine> {
+    pub(super) fn note_changes(&self, decision: &Decision, call: Option<&ControllerCall>) -> Vec<LogLine> {
         let mut lines = self.controller.log_lines(&decision.records);
-        if let Some(client) = ask.and_then(|ask| ask.client.as_ref()) {
+        if let Some(client) = call.and_then(|call| call.client.as_ref()) {
             let by = client.caller.named();
             let add = |line: &mut LogLine| line.text.push_str(&format!(" ({by})"));
             lines.iter_mut().for_each(add);

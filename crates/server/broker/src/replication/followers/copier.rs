@@ -14,7 +14,7 @@ use super::requests::{fetch_request, offsets_request};
 use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use crate::broker::Broker;
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
@@ -43,7 +43,7 @@ enum RequestInFlight {
 struct Seat {
     fetcher: Fetcher,
     /// The in-flight request and its tag.
-    asked: Option<(u64, RequestInFlight)>,
+    in_flight: Option<(u64, RequestInFlight)>,
     starts: RemoteStarts,
     retry: EarlyRetry,
 }
@@ -113,7 +113,7 @@ impl Copier {
             let backoff = self.broker.view.settings.replica_fetch_backoff;
             let seat = self.seats.entry(place).or_insert_with(|| Seat {
                 fetcher: Fetcher::new(backoff),
-                asked: None,
+                in_flight: None,
                 starts: RemoteStarts::default(),
                 retry: EarlyRetry::new(backoff),
             });
@@ -152,16 +152,16 @@ impl Copier {
     }
 
     /// The lane of a fetcher's requests, and the mailbox that receives the responses.
-    fn route(&self, place: Place) -> (Lane, Asker) {
+    fn route(&self, place: Place) -> (Lane, Requester) {
         match self.role {
-            Role::InSync => (Lane::Fetch(place.1), Asker::FOLLOWERS),
-            Role::CatchUp => (Lane::CatchUp(place.1), Asker::CATCH_UP),
+            Role::InSync => (Lane::Fetch(place.1), Requester::FOLLOWERS),
+            Role::CatchUp => (Lane::CatchUp(place.1), Requester::CATCH_UP),
         }
     }
 
     /// Advances the partitions that start from remote storage.
     fn pump_starts(&mut self, place: Place, now: Now, out: &mut Outbox) {
-        let (lane, asker) = self.route(place);
+        let (lane, requester) = self.route(place);
         let Some(seat) = self.seats.get_mut(&place) else {
             return;
         };
@@ -174,20 +174,20 @@ impl Copier {
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         out.call(match request {
             StartRequest::Offsets(request) => {
-                PeerCall::new(to, lane, request, deadline, asker, tag)
+                PeerCall::new(to, lane, request, deadline, requester, tag)
             }
-            StartRequest::Epochs(request) => PeerCall::new(to, lane, request, deadline, asker, tag),
+            StartRequest::Epochs(request) => PeerCall::new(to, lane, request, deadline, requester, tag),
         });
     }
 
     fn pump_one(&mut self, place: Place, now: Now, out: &mut Outbox) {
         self.pump_starts(place, now, out);
-        let (lane, asker) = self.route(place);
+        let (lane, requester) = self.route(place);
         let fetchers = self.seats.len() * self.owner.count;
         let Some(seat) = self.seats.get_mut(&place) else {
             return;
         };
-        if seat.asked.is_none() && seat.fetcher.is_empty() {
+        if seat.in_flight.is_none() && seat.fetcher.is_empty() {
             return self.close(place, now, out);
         }
         let (broker, role) = (&self.broker, self.role);
@@ -202,7 +202,7 @@ impl Copier {
         let deadline = now.mono + broker.view.settings.replica_socket_timeout;
         let call = match order {
             NextRequest::Fetch(order) => {
-                seat.asked = Some((tag, RequestInFlight::Fetch));
+                seat.in_flight = Some((tag, RequestInFlight::Fetch));
                 let mut request = fetch_request(&broker.view, &order);
                 request.max_wait_ms = request.max_wait_ms.min(seat.retry.wait_ms_max(now.mono));
                 if self.hurries {
@@ -216,13 +216,13 @@ impl Copier {
                 }
                 PeerCall {
                     version_max: broker.view.fetch_version_max(),
-                    ..PeerCall::new(to, lane, request, deadline, asker, tag)
+                    ..PeerCall::new(to, lane, request, deadline, requester, tag)
                 }
             }
-            NextRequest::Offsets(asked) => {
-                let request = offsets_request(&broker.view, &asked);
-                seat.asked = Some((tag, RequestInFlight::Offsets(asked)));
-                PeerCall::new(to, lane, request, deadline, asker, tag)
+            NextRequest::Offsets(partitions) => {
+                let request = offsets_request(&broker.view, &partitions);
+                seat.in_flight = Some((tag, RequestInFlight::Offsets(partitions)));
+                PeerCall::new(to, lane, request, deadline, requester, tag)
             }
         };
         out.call(call);
@@ -235,7 +235,7 @@ impl Copier {
         let Some(last) = seat.and_then(|seat| seat.fetcher.close()) else {
             return;
         };
-        let (view, (lane, asker)) = (&self.broker.view, self.route(place));
+        let (view, (lane, requester)) = (&self.broker.view, self.route(place));
         let request = FetchRequest {
             max_wait_ms: 0,
             ..fetch_request(view, &last)
@@ -244,7 +244,7 @@ impl Copier {
         let deadline = now.mono + view.settings.replica_socket_timeout;
         out.call(PeerCall {
             version_max: view.fetch_version_max(),
-            ..PeerCall::new(to, lane, request, deadline, asker, tag)
+            ..PeerCall::new(to, lane, request, deadline, requester, tag)
         });
     }
 
@@ -265,17 +265,17 @@ impl Copier {
             self.pump_one(place, now, out);
             return Vec::new();
         }
-        let is_asked = |seat: &Seat| {
-            let asked = seat.asked.as_ref();
-            asked.is_some_and(|(tag, _)| *tag == response.tag)
+        let has_tag = |seat: &Seat| {
+            let in_flight = seat.in_flight.as_ref();
+            in_flight.is_some_and(|(tag, _)| *tag == response.tag)
         };
-        let Some((place, seat)) = self.seats.iter_mut().find(|(_, seat)| is_asked(seat)) else {
+        let Some((place, seat)) = self.seats.iter_mut().find(|(_, seat)| has_tag(seat)) else {
             return Vec::new();
         };
         let place = *place;
-        let (_, asked) = seat.asked.take().expect("it has this tag");
+        let (_, in_flight) = seat.in_flight.take().expect("it has this tag");
         let mut caught_up = Vec::new();
-        match asked {
+        match in_flight {
             RequestInFlight::Fetch => {
                 let response = response.decode::<FetchRequest>();
                 let reached = |id, epoch| {
@@ -286,9 +286,9 @@ impl Copier {
                 let (fetcher, retry) = (&mut seat.fetcher, &mut seat.retry);
                 on_fetched(&self.broker, fetcher, retry, response, now, out, reached);
             }
-            RequestInFlight::Offsets(asked) => {
+            RequestInFlight::Offsets(in_flight) => {
                 let response = response.decode::<ListOffsetsRequest>();
-                on_offsets(&self.broker, &mut seat.fetcher, &asked, response, now, out);
+                on_offsets(&self.broker, &mut seat.fetcher, &in_flight, response, now, out);
             }
         }
         for (id, _) in &caught_up {

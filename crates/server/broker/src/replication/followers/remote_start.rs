@@ -363,16 +363,16 @@ mod tests {
 
     #[test]
     fn the_record_before_the_local_start_may_have_an_earlier_epoch() {
-        let asked = || after(Step::Offset(EARLIEST_LOCAL), Some((100, 5)));
+        let epoch_step = || after(Step::Offset(EARLIEST_LOCAL), Some((100, 5)));
         assert!(matches!(
-            after(asked(), Some((100, 3))),
+            after(epoch_step(), Some((100, 3))),
             Step::Segment(Offset(99), Epoch(3))
         ));
         assert!(matches!(
-            after(asked(), Some((99, 3))),
+            after(epoch_step(), Some((99, 3))),
             Step::Segment(Offset(99), Epoch(5))
         ));
-        assert!(matches!(after(asked(), None), Step::Retry));
+        assert!(matches!(after(epoch_step(), None), Step::Retry));
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(super) fn fetch_request(view: &View, order: &NextFetch) -> FetchRequest {
     let settings = &view.settings;
     let partition_bytes_max = settings.replica_fetch_bytes_max;
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for (id, position) in &order.wanted {
+    for (id, position) in &order.partitions {
         let partition = fetch_partition(id.partition, position, partition_bytes_max);
         match topics.last_mut().filter(|t| t.topic_id == id.topic_id) {
             Some(topic) => topic.partitions.push(partition),
@@ -70,10 +70,10 @@ fn fetch_partition(partition: i32, position: &FetchPosition, bytes_max: i32) -> 
 
 pub(super) fn offsets_request(
     view: &View,
-    asked: &[(TopicIdPartition, Epoch, LeaderOffset)],
+    requested: &[(TopicIdPartition, Epoch, LeaderOffset)],
 ) -> ListOffsetsRequest {
     let mut topics: BTreeMap<Str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for (id, epoch, which) in asked {
+    for (id, epoch, which) in requested {
         let Some(name) = view.topic_name(id.topic_id) else {
             continue; // deleted meanwhile, and about to be removed from the fetcher
         };

@@ -253,7 +253,7 @@ pub(super) fn settle(
 pub(super) fn on_offsets(
     broker: &Broker,
     fetcher: &mut Fetcher,
-    asked: &[(TopicIdPartition, Epoch, LeaderOffset)],
+    requested: &[(TopicIdPartition, Epoch, LeaderOffset)],
     result: Result<ListOffsetsResponse, CallError>,
     now: Now,
     out: &mut Outbox,
@@ -273,7 +273,7 @@ pub(super) fn on_offsets(
             offsets.insert((topic.name.clone(), data.partition_index), found);
         }
     }
-    for (id, epoch, which) in asked {
+    for (id, epoch, which) in requested {
         let Some(hosted) = broker.partitions.hosted(*id) else {
             continue;
         };

@@ -19,7 +19,7 @@ use super::leader::ShareLeader;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Post;
 use crate::events::reply::Outbox;
-use crate::events::share_state::ask_broker;
+use crate::events::share_state::call_broker;
 use crate::waiting::parked::{Cause, Parked, Place};
 use records::{Packed, Packing, pack};
 use target::{Missing, Target};
@@ -195,7 +195,7 @@ impl DeadLetterWrite {
             });
             self.go_on(code, out);
         };
-        ask_broker(target.leader, request, PRODUCE_BY_NAME, deadline, then, out);
+        call_broker(target.leader, request, PRODUCE_BY_NAME, deadline, then, out);
     }
 
     fn go_on(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {

@@ -138,7 +138,7 @@ impl Originals {
         if from > self.last || from >= offsets.log_end.0 {
             return Ok(());
         }
-        let wanted = PartitionRead {
+        let request = PartitionRead {
             offset: Offset(from),
             bytes_max: READ_BYTES_MAX,
             at_least_one: true,
@@ -148,13 +148,13 @@ impl Originals {
         };
         let read = ConsumerRead {
             hosted: &leader.hosted,
-            wanted,
+            request,
             remote_bytes_max: READ_BYTES_MAX,
             now,
         };
         let slice = match leader
             .remote()
-            .read(read, |wanted| partition.read(wanted), out)
+            .read(read, |request| partition.read(request), out)
         {
             Ok((read, None)) => read.slice,
             Ok((_, Some(RemoteRead::Records(batches)))) => Some(batches.slice()),

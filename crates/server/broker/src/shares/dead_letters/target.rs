@@ -84,6 +84,6 @@ fn create(view: &View, name: &str, now: Now, out: &mut Outbox) {
         ..with_broker_defaults(&view.settings, name)
     };
     if let Some(request) = creation_of(view, [topic], now) {
-        view.ask_controller(request, None, out);
+        view.call_controller(request, None, out);
     }
 }

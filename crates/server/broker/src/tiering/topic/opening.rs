@@ -12,7 +12,7 @@ use milena_tiered::catalog::{Shard, TOPIC};
 use tracing::{info, warn};
 
 use super::{FAILURE_GRACE, MetadataTopic, Reader};
-use crate::events::ask::Then;
+use crate::events::controller_call::Then;
 use crate::events::reply::Outbox;
 use crate::view::auto_create::creation_of;
 
@@ -146,7 +146,7 @@ impl MetadataTopic {
             ..CreatableTopic::default()
         };
         if let Some(request) = creation_of(view, [topic], now) {
-            view.ask_controller(request, Some(self.opening.refusal.clone()), out);
+            view.call_controller(request, Some(self.opening.refusal.clone()), out);
         }
         let refusal = self.opening.refusal.0.lock().expect("no panic while held");
         let refusal = refusal.as_deref().unwrap_or("no response");

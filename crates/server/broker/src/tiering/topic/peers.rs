@@ -14,7 +14,7 @@ use milena_records::ValidBatch;
 use milena_tiered::catalog::TOPIC;
 
 use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
-use crate::events::peers::{Asker, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 
 const REPLICATION_TIMEOUT_MS: i32 = 15_000;
@@ -128,7 +128,7 @@ impl MetadataTopic {
             lane,
             request,
             deadline,
-            Asker::TIERING,
+            Requester::TIERING,
             self.last_tag,
         ));
     }

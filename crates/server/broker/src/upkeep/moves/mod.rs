@@ -39,7 +39,7 @@ const BEHIND_PAUSE: Duration = Duration::from_millis(5);
 /// The backoff of a throttled move.
 const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
 /// How often the new directory is reported to the controller again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 struct Move {
     hosted: Arc<Hosted>,
@@ -242,7 +242,7 @@ impl Moves {
         }
         if moving
             .told
-            .is_none_or(|told| now.mono.since(told) >= ASK_AGAIN_AFTER)
+            .is_none_or(|told| now.mono.since(told) >= REPORT_INTERVAL)
         {
             moving.told = Some(now.mono);
             partitions.tell_directory(id, moving.future.dir, out);

@@ -14,7 +14,7 @@ use milena_protocol::{ApiKey, FetchRequest, Message};
 use milena_quota::{Allowance, Bucket, Rate, Recent, Windows};
 
 use super::settings::Settings;
-use crate::events::ask::Ask;
+use crate::events::controller_call::ControllerCall;
 use crate::events::caller::{Caller, Operation, Resource};
 use crate::events::peers::PeerRequest;
 pub(crate) use limits::Kind;
@@ -157,10 +157,10 @@ impl Quotas {
     }
 
     /// The number of partitions that a controller request may create or delete, if its client has a mutation quota.
-    pub(crate) fn allowance(&self, ask: &Ask, now: Instant) -> Option<Allowance> {
-        let caller = &ask.client.as_ref()?.caller;
+    pub(crate) fn allowance(&self, call: &ControllerCall, now: Instant) -> Option<Allowance> {
+        let caller = &call.client.as_ref()?.caller;
         // The first version that supports THROTTLING_QUOTA_EXCEEDED.
-        let strict_from = match ask.wanted.api() {
+        let strict_from = match call.request.api() {
             ApiKey::CreateTopics => 6,
             ApiKey::DeleteTopics => 5,
             ApiKey::CreatePartitions => 3,
@@ -174,13 +174,13 @@ impl Quotas {
     }
 
     /// Records the allowance that remains after a request was processed.
-    pub(crate) fn settle(&self, ask: &mut Ask, left: Allowance, now: Instant) {
-        let client = ask.client.as_ref();
+    pub(crate) fn settle(&self, call: &mut ControllerCall, left: Allowance, now: Instant) {
+        let client = call.client.as_ref();
         let share = client.and_then(|client| self.share(Kind::Mutations, &client.caller));
         if let Some(share) = share {
             *lock(&self.mutations).get(&share.of, now) = left.into_bucket();
         }
-        ask.hold_back(millis(left.wait()));
+        call.hold_back(millis(left.wait()));
     }
 
     /// The current average usage of clients with a quota, in bytes per second or percent of a thread.

@@ -35,11 +35,11 @@ use milena_base::{ErrorCode, Instant, Prng, TopicIdPartition};
 use milena_protocol::FetchRequest;
 
 use crate::stripes::{STRIPES, Stripes, key_of};
-use session::{EPOCH_INITIAL, Session, forgotten_of, wanted_of};
+use session::{EPOCH_INITIAL, Session, forgotten_of, requested_partitions};
 use table::{Lookup, Open, Table};
 
 pub use session::{
-    AskedPartition, Cursor, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
+    RequestedPartition, Cursor, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
 };
 pub use table::SessionOwner;
 
@@ -57,7 +57,7 @@ type Shared = Arc<Mutex<Session>>;
 pub struct FetchContext {
     session: Option<(i32, Shared)>,
     /// All requested partitions for a full fetch, or `None` for an incremental one.
-    whole: Option<Vec<AskedPartition>>,
+    whole: Option<Vec<RequestedPartition>>,
 }
 
 impl FetchContext {
@@ -87,12 +87,12 @@ impl FetchContext {
     }
 
     /// The partitions of a full fetch.
-    pub fn requested(&self) -> &[AskedPartition] {
+    pub fn requested(&self) -> &[RequestedPartition] {
         self.whole.as_deref().unwrap_or_default()
     }
 
     /// The next partitions to read, or `None` at the end. If the response is full, the backlog is skipped.
-    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Option<Vec<AskedPartition>> {
+    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Option<Vec<RequestedPartition>> {
         if std::mem::replace(&mut cursor.is_finished, true) {
             return None;
         }
@@ -117,7 +117,7 @@ impl FetchContext {
         };
         let mut session = lock(session);
         let incremental = self.whole.is_none();
-        all.retain(|looked| session.tell(&looked.asked.key, &looked.data) || !incremental);
+        all.retain(|looked| session.tell(&looked.requested.key, &looked.data) || !incremental);
     }
 }
 
@@ -133,7 +133,7 @@ struct Watch {
 }
 
 impl Watch {
-    fn is_wanted(&self) -> bool {
+    fn is_live(&self) -> bool {
         self.key.strong_count() > 0
     }
 }
@@ -151,7 +151,7 @@ impl Watched {
     fn add(&mut self, id: TopicIdPartition, watch: Watch) {
         let watches = self.by_partition.entry(id).or_default();
         let before = watches.len();
-        watches.retain(Watch::is_wanted);
+        watches.retain(Watch::is_live);
         if !watches.iter().any(|w| w.session_id == watch.session_id) {
             watches.push(watch);
         }
@@ -166,7 +166,7 @@ impl Watched {
 
     fn sweep(&mut self) {
         self.by_partition.retain(|_, watches| {
-            watches.retain(Watch::is_wanted);
+            watches.retain(Watch::is_live);
             !watches.is_empty()
         });
         self.count = self.by_partition.values().map(Vec::len).sum();
@@ -210,16 +210,16 @@ impl FetchSessions {
     pub fn watch<'a>(
         &self,
         context: &FetchContext,
-        all: impl Iterator<Item = (&'a AskedPartition, TopicIdPartition)>,
+        all: impl Iterator<Item = (&'a RequestedPartition, TopicIdPartition)>,
     ) {
         let Some((session_id, session)) = &context.session else {
             return;
         };
-        for (asked, id) in all {
+        for (requested, id) in all {
             let watch = Watch {
                 session_id: *session_id,
                 session: Arc::downgrade(session),
-                key: Arc::downgrade(&asked.key),
+                key: Arc::downgrade(&requested.key),
             };
             let mut watched = lock(self.watched.of(key_of(id)));
             watched.add(id, watch);
@@ -272,7 +272,7 @@ impl FetchSessions {
             if request.session_id != 0 {
                 lock(&self.table).close_own(request.session_id, principal);
             }
-            return Ok(outside(wanted_of(request, by_id)));
+            return Ok(outside(requested_partitions(request, by_id)));
         }
         if request.session_epoch == EPOCH_INITIAL {
             return Ok(self.start(request, by_id, owner, now));
@@ -287,10 +287,10 @@ impl FetchSessions {
         owner: SessionOwner<'_>,
         now: Instant,
     ) -> FetchContext {
-        let wanted = wanted_of(request, by_id);
+        let requested = requested_partitions(request, by_id);
         let mut session = Session::new(by_id, now, now + self.whole_every);
-        for asked in &wanted {
-            session.want(asked.key.clone(), asked.wanted);
+        for partition in &requested {
+            session.want(partition.key.clone(), partition.parameters);
         }
         let partitions = session.len();
         let session = Arc::new(Mutex::new(session));
@@ -301,11 +301,11 @@ impl FetchSessions {
         let mut table = lock(&self.table);
         table.close_own(request.session_id, owner.principal);
         let Some(id) = table.open(open, owner.is_follower, partitions, now) else {
-            return outside(wanted);
+            return outside(requested);
         };
         FetchContext {
             session: Some((id, session)),
-            whole: Some(wanted),
+            whole: Some(requested),
         }
     }
 
@@ -333,8 +333,8 @@ impl FetchSessions {
                 session.epoch + 1
             };
             let had = session.len();
-            for asked in wanted_of(request, by_id) {
-                session.want(asked.key, asked.wanted);
+            for requested in requested_partitions(request, by_id) {
+                session.want(requested.key, requested.parameters);
             }
             for key in forgotten_of(request, by_id) {
                 session.forget(&key);
@@ -360,10 +360,10 @@ impl FetchSessions {
     }
 }
 
-fn outside(wanted: Vec<AskedPartition>) -> FetchContext {
+fn outside(requested: Vec<RequestedPartition>) -> FetchContext {
     FetchContext {
         session: None,
-        whole: Some(wanted),
+        whole: Some(requested),
     }
 }
 

@@ -65,10 +65,10 @@ pub struct FetchParameters {
 
 /// A partition that a fetch must read.
 #[derive(Clone, Debug)]
-pub struct AskedPartition {
+pub struct RequestedPartition {
     /// Shared with the session. Its watch becomes stale when the last reference is dropped.
     pub key: Arc<FetchKey>,
-    pub wanted: FetchParameters,
+    pub parameters: FetchParameters,
     /// Its change count before the read.
     changes: u64,
 }
@@ -85,7 +85,7 @@ pub struct FetchRights {
 
 /// The result of reading one partition.
 pub struct Looked {
-    pub asked: AskedPartition,
+    pub requested: RequestedPartition,
     pub data: PartitionData,
     pub next_read: NextRead,
 }
@@ -167,7 +167,7 @@ struct Entry {
     /// The position in the read order. Partitions that returned data move to the end.
     place: u64,
     next_read: NextRead,
-    wanted: FetchParameters,
+    parameters: FetchParameters,
     told: SentOffsets,
     changes: u64,
 }
@@ -202,16 +202,16 @@ impl Session {
         }
     }
 
-    pub fn want(&mut self, key: Arc<FetchKey>, wanted: FetchParameters) {
+    pub fn want(&mut self, key: Arc<FetchKey>, parameters: FetchParameters) {
         if let Some(entry) = self.partitions.get_mut(&key) {
-            entry.wanted = wanted;
+            entry.parameters = parameters;
             return self.mark_changed(&key);
         }
         let mut entry = Entry {
             key: key.clone(),
             place: self.next_place,
             next_read: NextRead::OnChange,
-            wanted,
+            parameters,
             told: NOTHING_TOLD,
             changes: 0,
         };
@@ -261,7 +261,7 @@ impl Session {
     }
 
     /// The next ready partitions in the read order, merged with the backlog unless the response is full.
-    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Vec<AskedPartition> {
+    pub fn page(&self, cursor: &mut Cursor, is_full: bool) -> Vec<RequestedPartition> {
         let first = |queue, count| {
             self.queues
                 .get(queue)
@@ -280,9 +280,9 @@ impl Session {
             .map_or(cursor.next_place, |(place, _)| **place + 1);
         let partitions = page.into_iter().map(|(_, key)| {
             let entry = &self.partitions[&**key];
-            AskedPartition {
+            RequestedPartition {
                 key: key.clone(),
-                wanted: entry.wanted,
+                parameters: entry.parameters,
                 changes: entry.changes,
             }
         });
@@ -290,7 +290,7 @@ impl Session {
     }
 
     pub fn looked(&mut self, looked: &Looked) {
-        let AskedPartition { key, changes, .. } = &looked.asked;
+        let RequestedPartition { key, changes, .. } = &looked.requested;
         let Some(entry) = self.partitions.get_mut(key) else {
             return;
         };
@@ -339,21 +339,21 @@ fn keys(by_id: bool, topic_id: Uuid, topic: &Str) -> impl Fn(i32) -> FetchKey + 
     }
 }
 
-pub(super) fn wanted_of(request: &FetchRequest, by_id: bool) -> Vec<AskedPartition> {
+pub(super) fn requested_partitions(request: &FetchRequest, by_id: bool) -> Vec<RequestedPartition> {
     let mut all = Vec::new();
     for topic in &request.topics {
         let key = keys(by_id, topic.topic_id, &topic.topic);
         for partition in &topic.partitions {
-            let wanted = FetchParameters {
+            let parameters = FetchParameters {
                 offset: partition.fetch_offset,
                 max_bytes: partition.partition_max_bytes,
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start: partition.log_start_offset,
             };
-            all.push(AskedPartition {
+            all.push(RequestedPartition {
                 key: Arc::new(key(partition.partition)),
-                wanted,
+                parameters,
                 changes: 0,
             });
         }

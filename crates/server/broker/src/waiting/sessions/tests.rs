@@ -35,7 +35,7 @@ fn owner() -> SessionOwner<'static> {
     }
 }
 
-fn first_page(context: &FetchContext) -> Vec<AskedPartition> {
+fn first_page(context: &FetchContext) -> Vec<RequestedPartition> {
     context.page(&mut Cursor::default(), false).unwrap()
 }
 
@@ -45,11 +45,11 @@ fn sessions() -> FetchSessions {
 
 /// Simulates reading the fetch's partitions, finding this high watermark and no records.
 fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<Looked> {
-    let asked = first_page(context);
-    let ids = asked.iter().map(|s| (s, id(s.key.partition)));
+    let requested = first_page(context);
+    let ids = requested.iter().map(|s| (s, id(s.key.partition)));
     sessions.watch(context, ids);
-    let looked = asked.into_iter().map(|asked| Looked {
-        asked,
+    let looked = requested.into_iter().map(|requested| Looked {
+        requested,
         data: PartitionData {
             high_watermark,
             log_start_offset: 0,
@@ -65,7 +65,7 @@ fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -
 /// The partitions in the response.
 fn told(context: &FetchContext, mut looked: Vec<Looked>) -> Vec<i32> {
     context.tell(&mut looked);
-    looked.iter().map(|l| l.asked.key.partition).collect()
+    looked.iter().map(|l| l.requested.key.partition).collect()
 }
 
 #[test]
@@ -105,13 +105,13 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     let first = first.unwrap();
     let session = first.session_id();
     told(&first, look(&sessions, &first, 5));
-    let next = |epoch, wanted: &[i32], at| {
-        let request = request(session, epoch, wanted);
+    let next = |epoch, listed: &[i32], at| {
+        let request = request(session, epoch, listed);
         sessions.open(&request, 13, owner(), at).unwrap()
     };
     let looked_at = |context: &FetchContext| {
         let looked = look(&sessions, context, 5);
-        let partitions = looked.iter().map(|l| l.asked.key.partition);
+        let partitions = looked.iter().map(|l| l.requested.key.partition);
         partitions.collect::<Vec<_>>()
     };
     // The response was complete, so the next read finds the partitions at rest.
@@ -134,8 +134,8 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
         log_start_offset: 0,
         ..PartitionData::default()
     };
-    let looked = before.into_iter().map(|asked| Looked {
-        asked,
+    let looked = before.into_iter().map(|requested| Looked {
+        requested,
         data: data.clone(),
         next_read: NextRead::OnChange,
     });

@@ -97,7 +97,7 @@ impl Run {
             5..8 => {
                 _ = self
                     .node
-                    .ask("root", 9, &produce(topic, BatchBuilder::new(Codec::NONE)))
+                    .request("root", 9, &produce(topic, BatchBuilder::new(Codec::NONE)))
             }
             8 => self.produce(user, topic),
             9..14 => self.fetch(user, topic),

@@ -51,7 +51,7 @@ impl Node {
             topics: topics.into(),
             ..Default::default()
         };
-        let created = node.ask("root", 7, &request).topics;
+        let created = node.request("root", 7, &request).topics;
         node.ids = created.iter().map(|topic| topic.topic_id).collect();
         let share_key = format!("{GROUP}:{}:0", node.ids[0]);
         for (key_type, key) in [(0, GROUP), (1, GROUP), (2, &share_key)] {
@@ -60,7 +60,7 @@ impl Node {
                 coordinator_keys: vec![Str::copy(key)],
                 ..Default::default()
             };
-            node.ask("root", 6, &request);
+            node.request("root", 6, &request);
         }
         node.lone.pass(1000);
         let join = ShareGroupHeartbeatRequest {
@@ -69,15 +69,15 @@ impl Node {
             subscribed_topic_names: Some(TOPICS.map(Str::from).into()),
             ..Default::default()
         };
-        assert_eq!(node.ask("root", 1, &join).error_code, 0);
+        assert_eq!(node.request("root", 1, &join).error_code, 0);
         node.lone.pass(1000);
         node
     }
 
-    fn ask<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
+    fn request<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
         self.lone.principal = Some(Principal::user(user));
         let on = self.lone.connect();
-        self.lone.ask(on, version, request)
+        self.lone.request(on, version, request)
     }
 
     /// Creates or deletes an ACL that allows the operation.
@@ -99,7 +99,7 @@ impl Node {
                 operation: operation.code(),
                 permission_type: Permission::Allow.code(),
             }];
-            self.ask("root", 3, &CreateAclsRequest { creations })
+            self.request("root", 3, &CreateAclsRequest { creations })
                 .results[0]
                 .error_code
         } else {
@@ -112,7 +112,7 @@ impl Node {
                 operation: operation.code(),
                 permission_type: Permission::Allow.code(),
             }];
-            self.ask("root", 3, &DeleteAclsRequest { filters })
+            self.request("root", 3, &DeleteAclsRequest { filters })
                 .filter_results[0]
                 .error_code
         };
@@ -187,12 +187,12 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
         true,
     );
     let session = node
-        .ask("bob", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
+        .request("bob", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
         .session_id;
     let (on, request) = (node.lone.connect(), node.fetch((session, 1), &[]));
     let parked = node.lone.send(on, FETCH_BY_NAME, &request);
-    node.ask("bob", FETCH_BY_NAME, &node.fetch((session, 2), &[1]));
-    node.ask("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
+    node.request("bob", FETCH_BY_NAME, &node.fetch((session, 2), &[1]));
+    node.request("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
     node.lone.pass(1000);
     let response = node
         .lone
@@ -206,18 +206,18 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
 fn another_principal_can_neither_use_nor_close_a_fetch_session() {
     let mut node = Node::start();
     let session = node
-        .ask("root", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
+        .request("root", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
         .session_id;
-    let response = node.ask("bob", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
+    let response = node.request("bob", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
     assert_eq!(response.error_code, FetchSessionIdNotFound.code());
     for closing_epoch in [-1, 0] {
-        node.ask(
+        node.request(
             "bob",
             FETCH_BY_NAME,
             &node.fetch((session, closing_epoch), &[]),
         );
     }
-    let response = node.ask("root", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
+    let response = node.request("root", FETCH_BY_NAME, &node.fetch((session, 1), &[]));
     assert_eq!((response.error_code, response.session_id), (0, session));
 }
 
@@ -242,7 +242,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
     };
     let attempts = (0..100).map(|_| {
         node.lone.pass(100);
-        node.ask("root", 4, &init)
+        node.request("root", 4, &init)
     });
     let producer = { attempts }
         .find(|response| response.error_code == 0)
@@ -255,7 +255,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
             transactional_id: Some("txn".into()),
             ..produce(0, batch)
         };
-        let code = node.ask("root", 12, &request).responses[0].partition_responses[0].error_code;
+        let code = node.request("root", 12, &request).responses[0].partition_responses[0].error_code;
         (code, node.log_end(0))
     };
     node.lone.authorizer = Some(Arc::new(AllowsOneWrite::default()));
@@ -279,7 +279,7 @@ fn naming_a_share_group_twice_does_not_reveal_its_topics() {
         (ResourceType::Topic, TOPICS[0]),
         true,
     );
-    let response = node.ask("bob", 1, &share_offsets_twice());
+    let response = node.request("bob", 1, &share_offsets_twice());
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     let names: Vec<&str> = topics.map(|topic| &*topic.topic_name).collect();
     assert_eq!(names, [TOPICS[0]]);

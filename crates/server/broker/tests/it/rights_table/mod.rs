@@ -24,7 +24,7 @@ pub enum On {
 /// A node with an authorizer whose super user is `root`.
 pub trait Node {
     /// Sends a request as this user and returns the response.
-    fn ask<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response;
+    fn request_as<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response;
 
     /// Lets some time pass.
     fn wait(&mut self);
@@ -49,7 +49,7 @@ pub fn of(node: &mut impl Node) -> String {
         text: String::new(),
     };
     table.prepare();
-    requests::ask_all(&mut table);
+    requests::probe_all(&mut table);
     table.text
 }
 
@@ -86,26 +86,26 @@ impl<N: Node> Table<'_, N> {
     }
 
     /// Sends a request as every user.
-    pub fn ask<R: Request>(&mut self, what: &str, version: i16, request: &R) {
-        self.ask_on(On::Brokers, what, version, request, |_| ());
+    pub fn probe<R: Request>(&mut self, what: &str, version: i16, request: &R) {
+        self.probe_on(On::Brokers, what, version, request, |_| ());
     }
 
-    pub fn ask_controllers<R: Request>(&mut self, what: &str, version: i16, request: &R) {
-        self.ask_on(On::Controllers, what, version, request, |_| ());
+    pub fn probe_controllers<R: Request>(&mut self, what: &str, version: i16, request: &R) {
+        self.probe_on(On::Controllers, what, version, request, |_| ());
     }
 
     /// Like `ask`, running `before` ahead of each request.
-    pub fn ask_after<R: Request>(
+    pub fn probe_after<R: Request>(
         &mut self,
         what: &str,
         version: i16,
         request: &R,
         before: impl Fn(&mut Self),
     ) {
-        self.ask_on(On::Brokers, what, version, request, before);
+        self.probe_on(On::Brokers, what, version, request, before);
     }
 
-    fn ask_on<R: Request>(
+    fn probe_on<R: Request>(
         &mut self,
         on: On,
         what: &str,
@@ -113,35 +113,35 @@ impl<N: Node> Table<'_, N> {
         request: &R,
         before: impl Fn(&mut Self),
     ) {
-        self.ask_each::<R>(what, version, |table, name, _| {
+        self.probe_each::<R>(what, version, |table, name, _| {
             before(table);
-            table.node.ask(name, on, version, request)
+            table.node.request_as(name, on, version, request)
         });
     }
 
     /// Sends a different request as each user, built from the user's number.
-    pub fn ask_anew<R: Request>(&mut self, what: &str, version: i16, request: impl Fn(usize) -> R) {
-        self.ask_each::<R>(what, version, |table, name, number| {
+    pub fn probe_numbered<R: Request>(&mut self, what: &str, version: i16, request: impl Fn(usize) -> R) {
+        self.probe_each::<R>(what, version, |table, name, number| {
             table.as_user(name, version, &request(number))
         });
     }
 
     /// Sends one request as a user, without recording it.
     pub fn as_user<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
-        self.node.ask(user, On::Brokers, version, request)
+        self.node.request_as(user, On::Brokers, version, request)
     }
 
-    /// Records the result of `ask` for each user, identified by name and number.
-    pub fn ask_each<R: Request>(
+    /// Records the result of `probe` for each user, identified by name and number.
+    pub fn probe_each<R: Request>(
         &mut self,
         what: &str,
         version: i16,
-        mut ask: impl FnMut(&mut Self, &str, usize) -> R::Response,
+        mut probe: impl FnMut(&mut Self, &str, usize) -> R::Response,
     ) {
         let mut told: BTreeMap<Who, String> = BTreeMap::new();
         let mut refusals: BTreeMap<String, Option<Json>> = BTreeMap::new();
         for (number, who) in people::everybody().enumerate() {
-            let response = ask(self, &who.name(), number);
+            let response = probe(self, &who.name(), number);
             let json = Json::of(&response, version).expect("it was decoded");
             let verdict = verdict(&json);
             let kept = refusals.entry(verdict.clone());

@@ -8,7 +8,7 @@ use milena_records::{BatchBuilder, Codec, NewRecord};
 use super::{Node, Table};
 
 /// A request with some fields set.
-macro_rules! ask {
+macro_rules! request_with {
     ($($type:ident)::+ { $($field:ident: $value:expr),* $(,)? }) => {
         $($type)::+ { $($field: $value,)* ..Default::default() }
     };
@@ -26,7 +26,7 @@ const TRANSACTION: &str = "x";
 /// A nonexistent partition, which is looked up only after authorization.
 const PARTITION: i32 = 99;
 
-pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     prepare(table);
     records(table);
     topics(table);
@@ -36,21 +36,21 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
     cluster(table);
     security(table);
     nodes(table);
-    shares::ask_all(table);
-    by_id::ask_all(table);
-    at_controllers::ask_all(table);
+    shares::probe_all(table);
+    by_id::probe_all(table);
+    at_controllers::probe_all(table);
     by_request::tokens(table);
-    in_use::ask_all(table);
+    in_use::probe_all(table);
     by_request::auto_creation(table);
 }
 
 fn make_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
-    let topic = ask!(create_topics_request::CreatableTopic {
+    let topic = request_with!(create_topics_request::CreatableTopic {
         name: name.into(),
         num_partitions: 1,
         replication_factor: 1,
     });
-    let request = ask!(CreateTopicsRequest {
+    let request = request_with!(CreateTopicsRequest {
         topics: vec![topic],
         timeout_ms: 10_000
     });
@@ -58,10 +58,10 @@ fn make_topic<N: Node>(table: &mut Table<'_, N>, name: &'static str) {
 }
 
 fn topic_id<N: Node>(table: &mut Table<'_, N>, name: &'static str) -> Uuid {
-    let topic = ask!(metadata_request::MetadataRequestTopic {
+    let topic = request_with!(metadata_request::MetadataRequestTopic {
         name: Some(name.into())
     });
-    let request = ask!(MetadataRequest {
+    let request = request_with!(MetadataRequest {
         topics: Some(vec![topic]),
         allow_auto_topic_creation: false,
     });
@@ -71,20 +71,20 @@ fn topic_id<N: Node>(table: &mut Table<'_, N>, name: &'static str) -> Uuid {
 /// A topic, a group with an offset, and a transactional id.
 fn prepare<N: Node>(table: &mut Table<'_, N>) {
     make_topic(table, TOPIC);
-    let partition = ask!(offset_commit_request::OffsetCommitRequestPartition {
+    let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: 0,
         committed_offset: 0,
     });
-    let topic = ask!(offset_commit_request::OffsetCommitRequestTopic {
+    let topic = request_with!(offset_commit_request::OffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    let commit = ask!(OffsetCommitRequest {
+    let commit = request_with!(OffsetCommitRequest {
         group_id: GROUP.into(),
         generation_id_or_member_epoch: -1,
         topics: vec![topic],
     });
-    let start = ask!(InitProducerIdRequest {
+    let start = request_with!(InitProducerIdRequest {
         transactional_id: Some(TRANSACTION.into()),
         transaction_timeout_ms: 60_000,
         producer_id: -1,
@@ -93,7 +93,7 @@ fn prepare<N: Node>(table: &mut Table<'_, N>) {
     // Both coordinators are created on first lookup.
     table.until(|table| {
         for (key_type, key) in [(0, GROUP), (1, TRANSACTION)] {
-            let find = ask!(FindCoordinatorRequest {
+            let find = request_with!(FindCoordinatorRequest {
                 key_type: key_type,
                 coordinator_keys: vec![key.into()],
             });
@@ -126,18 +126,18 @@ fn records<N: Node>(table: &mut Table<'_, N>) {
             index: PARTITION,
             records: Some(batch(transaction.is_some())),
         };
-        let topic = ask!(produce_request::TopicProduceData {
+        let topic = request_with!(produce_request::TopicProduceData {
             name: TOPIC.into(),
             partition_data: vec![partition],
         });
-        let request = ask!(ProduceRequest {
+        let request = request_with!(ProduceRequest {
             transactional_id: transaction.map(Str::from),
             acks: -1,
             timeout_ms: 1000,
             topic_data: vec![topic],
         });
         let what = transaction.map_or("", |_| ", transactional");
-        table.ask(what, 9, &request);
+        table.probe(what, 9, &request);
     }
     reads(table);
 }
@@ -148,47 +148,47 @@ fn reads<N: Node>(table: &mut Table<'_, N>) {
         (", no such topic", "t-none", -1),
         (", by a follower", TOPIC, 9),
     ] {
-        let partition = ask!(fetch_request::FetchPartition {
+        let partition = request_with!(fetch_request::FetchPartition {
             partition: PARTITION
         });
-        let topic = ask!(fetch_request::FetchTopic {
+        let topic = request_with!(fetch_request::FetchTopic {
             topic: topic.into(),
             partitions: vec![partition],
         });
-        let request = ask!(FetchRequest {
+        let request = request_with!(FetchRequest {
             replica_id: replica_id,
             topics: vec![topic],
             session_epoch: -1,
         });
-        table.ask(what, 11, &request);
+        table.probe(what, 11, &request);
     }
-    let partition = ask!(list_offsets_request::ListOffsetsPartition {
+    let partition = request_with!(list_offsets_request::ListOffsetsPartition {
         partition_index: PARTITION,
         timestamp: -1,
     });
-    let topic = ask!(list_offsets_request::ListOffsetsTopic {
+    let topic = request_with!(list_offsets_request::ListOffsetsTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    table.ask(
+    table.probe(
         "",
         7,
-        &ask!(ListOffsetsRequest {
+        &request_with!(ListOffsetsRequest {
             replica_id: -1,
             topics: vec![topic]
         }),
     );
-    let partition = ask!(offset_for_leader_epoch_request::OffsetForLeaderPartition {
+    let partition = request_with!(offset_for_leader_epoch_request::OffsetForLeaderPartition {
         partition: PARTITION,
     });
-    let topic = ask!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
+    let topic = request_with!(offset_for_leader_epoch_request::OffsetForLeaderTopic {
         topic: TOPIC.into(),
         partitions: vec![partition],
     });
-    table.ask(
+    table.probe(
         "",
         4,
-        &ask!(OffsetForLeaderEpochRequest {
+        &request_with!(OffsetForLeaderEpochRequest {
             replica_id: -2,
             topics: vec![topic]
         }),
@@ -197,98 +197,98 @@ fn reads<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn deletes<N: Node>(table: &mut Table<'_, N>) {
-    let partition = ask!(delete_records_request::DeleteRecordsPartition {
+    let partition = request_with!(delete_records_request::DeleteRecordsPartition {
         partition_index: PARTITION,
     });
-    let topic = ask!(delete_records_request::DeleteRecordsTopic {
+    let topic = request_with!(delete_records_request::DeleteRecordsTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    table.ask(
+    table.probe(
         "",
         2,
-        &ask!(DeleteRecordsRequest {
+        &request_with!(DeleteRecordsRequest {
             topics: vec![topic],
             timeout_ms: 1000
         }),
     );
-    let topic = ask!(describe_producers_request::TopicRequest {
+    let topic = request_with!(describe_producers_request::TopicRequest {
         name: TOPIC.into(),
         partition_indexes: vec![PARTITION],
     });
-    table.ask(
+    table.probe(
         "",
         0,
-        &ask!(DescribeProducersRequest {
+        &request_with!(DescribeProducersRequest {
             topics: vec![topic]
         }),
     );
 }
 
 fn topics<N: Node>(table: &mut Table<'_, N>) {
-    let request = ask!(MetadataRequest {
+    let request = request_with!(MetadataRequest {
         topics: Some(Vec::new()),
         include_cluster_authorized_operations: true,
     });
-    table.ask(", the cluster", 10, &request);
+    table.probe(", the cluster", 10, &request);
     for (what, name) in [
         ("", Some(TOPIC)),
         (", no such topic", Some("t-none")),
         (", all", None),
     ] {
         let named = |name: &'static str| {
-            vec![ask!(metadata_request::MetadataRequestTopic {
+            vec![request_with!(metadata_request::MetadataRequestTopic {
                 name: Some(name.into())
             })]
         };
-        let request = ask!(MetadataRequest {
+        let request = request_with!(MetadataRequest {
             topics: name.map(named),
             allow_auto_topic_creation: false,
             include_topic_authorized_operations: name == Some(TOPIC),
         });
-        table.ask(what, 12, &request);
+        table.probe(what, 12, &request);
         let named = |name: &'static str| {
-            vec![ask!(describe_topic_partitions_request::TopicRequest {
+            vec![request_with!(describe_topic_partitions_request::TopicRequest {
                 name: name.into()
             })]
         };
-        let request = ask!(DescribeTopicPartitionsRequest {
+        let request = request_with!(DescribeTopicPartitionsRequest {
             topics: name.map(named).unwrap_or_default(),
             response_partition_limit: 100,
         });
-        table.ask(what, 0, &request);
+        table.probe(what, 0, &request);
     }
-    let topic = ask!(create_topics_request::CreatableTopic {
+    let topic = request_with!(create_topics_request::CreatableTopic {
         name: "t-new".into(),
         num_partitions: 1,
         replication_factor: 1,
     });
-    let request = ask!(CreateTopicsRequest {
+    let request = request_with!(CreateTopicsRequest {
         topics: vec![topic],
         timeout_ms: 1000,
         validate_only: true,
     });
-    table.ask("", 7, &request);
+    table.probe("", 7, &request);
     for (what, name) in [("", "t-doomed"), (", no such topic", "t-none")] {
-        let topic = ask!(delete_topics_request::DeleteTopicState {
+        let topic = request_with!(delete_topics_request::DeleteTopicState {
             name: Some(name.into())
         });
-        let request = ask!(DeleteTopicsRequest {
+        let request = request_with!(DeleteTopicsRequest {
             topics: vec![topic],
             timeout_ms: 1000
         });
-        table.ask_after(what, 6, &request, |table| make_topic(table, "t-doomed"));
+        table.probe_after(what, 6, &request, |table| make_topic(table, "t-doomed"));
     }
-    let topic = ask!(create_partitions_request::CreatePartitionsTopic {
+    let topic = request_with!(create_partitions_request::CreatePartitionsTopic {
         name: TOPIC.into(),
         count: 2,
     });
-    let request = ask!(CreatePartitionsRequest {
+    let request = request_with!(CreatePartitionsRequest {
         topics: vec![topic],
         timeout_ms: 1000,
         validate_only: true,
     });
-    table.ask("", 3, &request);
+    table.probe("", 3, &request);
 }
 
 fn configs<N: Node>(table: &mut Table<'_, N>) {
@@ -299,51 +299,51 @@ fn configs<N: Node>(table: &mut Table<'_, N>) {
         (", client metrics", 16, "m"),
         (", group", 32, GROUP),
     ] {
-        let resource = ask!(describe_configs_request::DescribeConfigsResource {
+        let resource = request_with!(describe_configs_request::DescribeConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
             configuration_keys: Some(vec!["none".into()]),
         });
-        table.ask(
+        table.probe(
             what,
             4,
-            &ask!(DescribeConfigsRequest {
+            &request_with!(DescribeConfigsRequest {
                 resources: vec![resource]
             }),
         );
-        let config = ask!(incremental_alter_configs_request::AlterableConfig {
+        let config = request_with!(incremental_alter_configs_request::AlterableConfig {
             name: "none".into(),
             config_operation: 1,
         });
-        let resource = ask!(incremental_alter_configs_request::AlterConfigsResource {
+        let resource = request_with!(incremental_alter_configs_request::AlterConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
             configs: vec![config],
         });
-        let request = ask!(IncrementalAlterConfigsRequest {
+        let request = request_with!(IncrementalAlterConfigsRequest {
             resources: vec![resource],
             validate_only: true,
         });
-        table.ask(what, 1, &request);
-        let resource = ask!(alter_configs_request::AlterConfigsResource {
+        table.probe(what, 1, &request);
+        let resource = request_with!(alter_configs_request::AlterConfigsResource {
             resource_type: kind,
             resource_name: name.into(),
         });
-        let request = ask!(AlterConfigsRequest {
+        let request = request_with!(AlterConfigsRequest {
             resources: vec![resource],
             validate_only: true,
         });
-        table.ask(what, 2, &request);
+        table.probe(what, 2, &request);
     }
-    table.ask("", 1, &ListConfigResourcesRequest::default());
+    table.probe("", 1, &ListConfigResourcesRequest::default());
 }
 
 fn groups<N: Node>(table: &mut Table<'_, N>) {
     let member = || Str::from("no-member");
-    let protocol = ask!(join_group_request::JoinGroupRequestProtocol {
+    let protocol = request_with!(join_group_request::JoinGroupRequestProtocol {
         name: "range".into()
     });
-    let request = ask!(JoinGroupRequest {
+    let request = request_with!(JoinGroupRequest {
         group_id: GROUP.into(),
         session_timeout_ms: 10_000,
         rebalance_timeout_ms: 10_000,
@@ -351,32 +351,32 @@ fn groups<N: Node>(table: &mut Table<'_, N>) {
         protocol_type: "consumer".into(),
         protocols: vec![protocol],
     });
-    table.ask("", 9, &request);
-    table.ask(
+    table.probe("", 9, &request);
+    table.probe(
         "",
         5,
-        &ask!(SyncGroupRequest {
+        &request_with!(SyncGroupRequest {
             group_id: GROUP.into(),
             member_id: member(),
             protocol_type: Some("consumer".into()),
             protocol_name: Some("range".into()),
         }),
     );
-    table.ask(
+    table.probe(
         "",
         4,
-        &ask!(HeartbeatRequest {
+        &request_with!(HeartbeatRequest {
             group_id: GROUP.into(),
             member_id: member()
         }),
     );
-    let leaver = ask!(leave_group_request::MemberIdentity {
+    let leaver = request_with!(leave_group_request::MemberIdentity {
         member_id: member()
     });
-    table.ask(
+    table.probe(
         "",
         5,
-        &ask!(LeaveGroupRequest {
+        &request_with!(LeaveGroupRequest {
             group_id: GROUP.into(),
             members: vec![leaver]
         }),
@@ -386,31 +386,31 @@ fn groups<N: Node>(table: &mut Table<'_, N>) {
 
 fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
     for (what, topic) in [("", None), (", to a topic", Some(TOPIC))] {
-        let request = ask!(ConsumerGroupHeartbeatRequest {
+        let request = request_with!(ConsumerGroupHeartbeatRequest {
             group_id: "g-new".into(),
             member_id: "no-member".into(),
             member_epoch: 5,
             subscribed_topic_names: topic.map(|topic| vec![topic.into()]),
         });
-        table.ask(what, 1, &request);
+        table.probe(what, 1, &request);
     }
-    let request = ask!(DescribeGroupsRequest {
+    let request = request_with!(DescribeGroupsRequest {
         groups: vec![GROUP.into()],
         include_authorized_operations: true,
     });
-    table.ask("", 5, &request);
-    table.ask(
+    table.probe("", 5, &request);
+    table.probe(
         "",
         1,
-        &ask!(ConsumerGroupDescribeRequest {
+        &request_with!(ConsumerGroupDescribeRequest {
             group_ids: vec![GROUP.into()]
         }),
     );
-    table.ask("", 5, &ListGroupsRequest::default());
-    table.ask(
+    table.probe("", 5, &ListGroupsRequest::default());
+    table.probe(
         "",
         2,
-        &ask!(DeleteGroupsRequest {
+        &request_with!(DeleteGroupsRequest {
             groups_names: vec!["g-none".into()]
         }),
     );
@@ -420,56 +420,56 @@ fn newer_groups<N: Node>(table: &mut Table<'_, N>) {
         (", transaction", 1, TRANSACTION),
         (", share", 2, "s"),
     ] {
-        let request = ask!(FindCoordinatorRequest {
+        let request = request_with!(FindCoordinatorRequest {
             key_type: key_type,
             coordinator_keys: vec![key.into()],
         });
-        table.ask(what, 6, &request);
+        table.probe(what, 6, &request);
     }
 }
 
 fn offsets<N: Node>(table: &mut Table<'_, N>) {
-    let partition = ask!(offset_commit_request::OffsetCommitRequestPartition {
+    let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
-    let topic = ask!(offset_commit_request::OffsetCommitRequestTopic {
+    let topic = request_with!(offset_commit_request::OffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    let request = ask!(OffsetCommitRequest {
+    let request = request_with!(OffsetCommitRequest {
         group_id: GROUP.into(),
         generation_id_or_member_epoch: -1,
         topics: vec![topic],
     });
-    table.ask("", 9, &request);
-    let topic = ask!(offset_fetch_request::OffsetFetchRequestTopics {
+    table.probe("", 9, &request);
+    let topic = request_with!(offset_fetch_request::OffsetFetchRequestTopics {
         name: TOPIC.into(),
         partition_indexes: vec![0],
     });
     for (what, topics) in [("", Some(vec![topic])), (", all", None)] {
-        let group = ask!(offset_fetch_request::OffsetFetchRequestGroup {
+        let group = request_with!(offset_fetch_request::OffsetFetchRequestGroup {
             group_id: GROUP.into(),
             topics: topics,
         });
-        table.ask(
+        table.probe(
             what,
             9,
-            &ask!(OffsetFetchRequest {
+            &request_with!(OffsetFetchRequest {
                 groups: vec![group]
             }),
         );
     }
-    let partition = ask!(offset_delete_request::OffsetDeleteRequestPartition {
+    let partition = request_with!(offset_delete_request::OffsetDeleteRequestPartition {
         partition_index: PARTITION,
     });
-    let topic = ask!(offset_delete_request::OffsetDeleteRequestTopic {
+    let topic = request_with!(offset_delete_request::OffsetDeleteRequestTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    table.ask(
+    table.probe(
         "",
         0,
-        &ask!(OffsetDeleteRequest {
+        &request_with!(OffsetDeleteRequest {
             group_id: GROUP.into(),
             topics: vec![topic]
         }),
@@ -478,27 +478,27 @@ fn offsets<N: Node>(table: &mut Table<'_, N>) {
 
 fn transactions<N: Node>(table: &mut Table<'_, N>) {
     for (what, id) in [("", None), (", transactional", Some(TRANSACTION))] {
-        let request = ask!(InitProducerIdRequest {
+        let request = request_with!(InitProducerIdRequest {
             transactional_id: id.map(Str::from),
             transaction_timeout_ms: 60_000,
             producer_id: -1,
             producer_epoch: -1,
         });
-        table.ask(what, 4, &request);
+        table.probe(what, 4, &request);
     }
     let topic = || {
-        ask!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+        request_with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
             name: TOPIC.into(),
             partitions: vec![0],
         })
     };
-    let request = ask!(AddPartitionsToTxnRequest {
+    let request = request_with!(AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: TRANSACTION.into(),
         v3_and_below_producer_id: 123_456,
         v3_and_below_topics: vec![topic()],
     });
-    table.ask("", 3, &request);
-    let transaction = ask!(
+    table.probe("", 3, &request);
+    let transaction = request_with!(
         add_partitions_to_txn_request::AddPartitionsToTxnTransaction {
             transactional_id: TRANSACTION.into(),
             producer_id: 123_456,
@@ -506,191 +506,191 @@ fn transactions<N: Node>(table: &mut Table<'_, N>) {
             topics: vec![topic()],
         }
     );
-    table.ask(
+    table.probe(
         "",
         5,
-        &ask!(AddPartitionsToTxnRequest {
+        &request_with!(AddPartitionsToTxnRequest {
             transactions: vec![transaction]
         }),
     );
-    let request = ask!(AddOffsetsToTxnRequest {
+    let request = request_with!(AddOffsetsToTxnRequest {
         transactional_id: TRANSACTION.into(),
         producer_id: 123_456,
         group_id: GROUP.into(),
     });
-    table.ask("", 3, &request);
-    let request = ask!(EndTxnRequest {
+    table.probe("", 3, &request);
+    let request = request_with!(EndTxnRequest {
         transactional_id: TRANSACTION.into(),
         producer_id: 123_456,
     });
-    table.ask("", 3, &request);
+    table.probe("", 3, &request);
     ends_of_transactions(table);
 }
 
 fn ends_of_transactions<N: Node>(table: &mut Table<'_, N>) {
-    let partition = ask!(txn_offset_commit_request::TxnOffsetCommitRequestPartition {
+    let partition = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
-    let topic = ask!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
+    let topic = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    let request = ask!(TxnOffsetCommitRequest {
+    let request = request_with!(TxnOffsetCommitRequest {
         transactional_id: TRANSACTION.into(),
         group_id: GROUP.into(),
         producer_id: 123_456,
         topics: vec![topic],
     });
-    table.ask("", 3, &request);
-    let topic = ask!(write_txn_markers_request::WritableTxnMarkerTopic {
+    table.probe("", 3, &request);
+    let topic = request_with!(write_txn_markers_request::WritableTxnMarkerTopic {
         name: TOPIC.into(),
         partition_indexes: vec![PARTITION],
     });
-    let marker = ask!(write_txn_markers_request::WritableTxnMarker {
+    let marker = request_with!(write_txn_markers_request::WritableTxnMarker {
         topics: vec![topic]
     });
-    table.ask(
+    table.probe(
         "",
         1,
-        &ask!(WriteTxnMarkersRequest {
+        &request_with!(WriteTxnMarkersRequest {
             markers: vec![marker]
         }),
     );
     let transactional_ids = vec![TRANSACTION.into()];
-    table.ask(
+    table.probe(
         "",
         0,
-        &ask!(DescribeTransactionsRequest {
+        &request_with!(DescribeTransactionsRequest {
             transactional_ids: transactional_ids
         }),
     );
-    table.ask("", 1, &ListTransactionsRequest::default());
+    table.probe("", 1, &ListTransactionsRequest::default());
 }
 
 fn cluster<N: Node>(table: &mut Table<'_, N>) {
-    let request = ask!(DescribeClusterRequest {
+    let request = request_with!(DescribeClusterRequest {
         endpoint_type: 1,
         include_cluster_authorized_operations: true,
     });
-    table.ask("", 1, &request);
-    let topic = ask!(elect_leaders_request::TopicPartitions {
+    table.probe("", 1, &request);
+    let topic = request_with!(elect_leaders_request::TopicPartitions {
         topic: TOPIC.into(),
         partitions: vec![0],
     });
-    let request = ask!(ElectLeadersRequest {
+    let request = request_with!(ElectLeadersRequest {
         topic_partitions: Some(vec![topic]),
         timeout_ms: 1000,
     });
-    table.ask("", 2, &request);
-    let partition = ask!(
+    table.probe("", 2, &request);
+    let partition = request_with!(
         alter_partition_reassignments_request::ReassignablePartition {
             partition_index: 0,
             replicas: None,
         }
     );
-    let topic = ask!(alter_partition_reassignments_request::ReassignableTopic {
+    let topic = request_with!(alter_partition_reassignments_request::ReassignableTopic {
         name: TOPIC.into(),
         partitions: vec![partition],
     });
-    let request = ask!(AlterPartitionReassignmentsRequest {
+    let request = request_with!(AlterPartitionReassignmentsRequest {
         topics: vec![topic]
     });
-    table.ask("", 0, &request);
-    let request = ask!(ListPartitionReassignmentsRequest {
+    table.probe("", 0, &request);
+    let request = request_with!(ListPartitionReassignmentsRequest {
         topics: None,
         timeout_ms: 1000
     });
-    table.ask("", 0, &request);
-    let request = ask!(DescribeLogDirsRequest {
+    table.probe("", 0, &request);
+    let request = request_with!(DescribeLogDirsRequest {
         topics: Some(Vec::new())
     });
-    table.ask("", 4, &request);
-    let topic = ask!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
+    table.probe("", 4, &request);
+    let topic = request_with!(alter_replica_log_dirs_request::AlterReplicaLogDirTopic {
         name: TOPIC.into(),
         partitions: vec![PARTITION],
     });
-    let dir = ask!(alter_replica_log_dirs_request::AlterReplicaLogDir {
+    let dir = request_with!(alter_replica_log_dirs_request::AlterReplicaLogDir {
         path: "/nowhere".into(),
         topics: vec![topic],
     });
-    table.ask("", 2, &ask!(AlterReplicaLogDirsRequest { dirs: vec![dir] }));
+    table.probe("", 2, &request_with!(AlterReplicaLogDirsRequest { dirs: vec![dir] }));
     members_of_the_cluster(table);
 }
 
 fn members_of_the_cluster<N: Node>(table: &mut Table<'_, N>) {
-    let partition = ask!(describe_quorum_request::PartitionData { partition_index: 0 });
-    let topic = ask!(describe_quorum_request::TopicData {
+    let partition = request_with!(describe_quorum_request::PartitionData { partition_index: 0 });
+    let topic = request_with!(describe_quorum_request::TopicData {
         topic_name: "__cluster_metadata".into(),
         partitions: vec![partition],
     });
-    table.ask(
+    table.probe(
         "",
         2,
-        &ask!(DescribeQuorumRequest {
+        &request_with!(DescribeQuorumRequest {
             topics: vec![topic]
         }),
     );
     let elsewhere = || Some(Str::from("no-such-cluster"));
-    table.ask(
+    table.probe(
         "",
         0,
-        &ask!(AddRaftVoterRequest {
+        &request_with!(AddRaftVoterRequest {
             cluster_id: elsewhere(),
             voter_id: 99
         }),
     );
-    table.ask(
+    table.probe(
         "",
         0,
-        &ask!(RemoveRaftVoterRequest {
+        &request_with!(RemoveRaftVoterRequest {
             cluster_id: elsewhere(),
             voter_id: 99
         }),
     );
-    table.ask("", 0, &ask!(UnregisterBrokerRequest { broker_id: 99 }));
-    let feature = ask!(update_features_request::FeatureUpdateKey {
+    table.probe("", 0, &request_with!(UnregisterBrokerRequest { broker_id: 99 }));
+    let feature = request_with!(update_features_request::FeatureUpdateKey {
         feature: "no.such.feature".into(),
         max_version_level: 1,
         upgrade_type: 1,
     });
-    let request = ask!(UpdateFeaturesRequest {
+    let request = request_with!(UpdateFeaturesRequest {
         timeout_ms: 1000,
         feature_updates: vec![feature],
         validate_only: true,
     });
-    table.ask("", 1, &request);
+    table.probe("", 1, &request);
 }
 
 fn security<N: Node>(table: &mut Table<'_, N>) {
-    table.ask("", 1, &ask!(DescribeClientQuotasRequest { strict: false }));
-    let user = ask!(alter_client_quotas_request::EntityData {
+    table.probe("", 1, &request_with!(DescribeClientQuotasRequest { strict: false }));
+    let user = request_with!(alter_client_quotas_request::EntityData {
         entity_type: "user".into(),
         entity_name: Some("u".into()),
     });
-    let entry = ask!(alter_client_quotas_request::EntryData { entity: vec![user] });
-    let request = ask!(AlterClientQuotasRequest {
+    let entry = request_with!(alter_client_quotas_request::EntryData { entity: vec![user] });
+    let request = request_with!(AlterClientQuotasRequest {
         entries: vec![entry],
         validate_only: true,
     });
-    table.ask("", 1, &request);
-    let user = ask!(describe_user_scram_credentials_request::UserName { name: "u".into() });
-    table.ask(
+    table.probe("", 1, &request);
+    let user = request_with!(describe_user_scram_credentials_request::UserName { name: "u".into() });
+    table.probe(
         "",
         0,
-        &ask!(DescribeUserScramCredentialsRequest {
+        &request_with!(DescribeUserScramCredentialsRequest {
             users: Some(vec![user])
         }),
     );
-    let deletion = ask!(
+    let deletion = request_with!(
         alter_user_scram_credentials_request::ScramCredentialDeletion {
             name: "u".into(),
             mechanism: 1,
         }
     );
-    table.ask(
+    table.probe(
         "",
         0,
-        &ask!(AlterUserScramCredentialsRequest {
+        &request_with!(AlterUserScramCredentialsRequest {
             deletions: vec![deletion]
         }),
     );
@@ -699,7 +699,7 @@ fn security<N: Node>(table: &mut Table<'_, N>) {
 
 fn acls<N: Node>(table: &mut Table<'_, N>) {
     let any = 1;
-    let request = ask!(DescribeAclsRequest {
+    let request = request_with!(DescribeAclsRequest {
         resource_type_filter: 2,
         resource_name_filter: Some("none".into()),
         pattern_type_filter: any,
@@ -708,7 +708,7 @@ fn acls<N: Node>(table: &mut Table<'_, N>) {
         operation: any,
         permission_type: any,
     });
-    table.ask("", 3, &request);
+    table.probe("", 3, &request);
     let creation = create_acls_request::AclCreation {
         resource_type: 2,
         resource_name: "none".into(),
@@ -718,10 +718,10 @@ fn acls<N: Node>(table: &mut Table<'_, N>) {
         operation: 3,
         permission_type: 3,
     };
-    table.ask(
+    table.probe(
         "",
         3,
-        &ask!(CreateAclsRequest {
+        &request_with!(CreateAclsRequest {
             creations: vec![creation]
         }),
     );
@@ -734,10 +734,10 @@ fn acls<N: Node>(table: &mut Table<'_, N>) {
         operation: any,
         permission_type: any,
     };
-    table.ask(
+    table.probe(
         "",
         3,
-        &ask!(DeleteAclsRequest {
+        &request_with!(DeleteAclsRequest {
             filters: vec![filter]
         }),
     );
@@ -746,45 +746,45 @@ fn acls<N: Node>(table: &mut Table<'_, N>) {
 /// The requests that other nodes send to a controller. Any cluster id in them is wrong.
 fn nodes<N: Node>(table: &mut Table<'_, N>) {
     let elsewhere = || Some(Str::from("no-such-cluster"));
-    let request = ask!(VoteRequest {
+    let request = request_with!(VoteRequest {
         cluster_id: elsewhere()
     });
-    table.ask_controllers("", 2, &request);
-    let request = ask!(BeginQuorumEpochRequest {
+    table.probe_controllers("", 2, &request);
+    let request = request_with!(BeginQuorumEpochRequest {
         cluster_id: elsewhere()
     });
-    table.ask_controllers("", 1, &request);
-    let request = ask!(EndQuorumEpochRequest {
+    table.probe_controllers("", 1, &request);
+    let request = request_with!(EndQuorumEpochRequest {
         cluster_id: elsewhere()
     });
-    table.ask_controllers("", 1, &request);
-    let request = ask!(FetchSnapshotRequest {
+    table.probe_controllers("", 1, &request);
+    let request = request_with!(FetchSnapshotRequest {
         cluster_id: elsewhere()
     });
-    table.ask_controllers("", 1, &request);
-    let request = ask!(BrokerHeartbeatRequest {
+    table.probe_controllers("", 1, &request);
+    let request = request_with!(BrokerHeartbeatRequest {
         broker_id: 99,
         broker_epoch: 1
     });
-    table.ask_controllers("", 1, &request);
-    let request = ask!(BrokerRegistrationRequest {
+    table.probe_controllers("", 1, &request);
+    let request = request_with!(BrokerRegistrationRequest {
         broker_id: 99,
         cluster_id: "no-such-cluster".into(),
     });
-    table.ask_controllers("", 4, &request);
-    let request = ask!(AllocateProducerIdsRequest {
+    table.probe_controllers("", 4, &request);
+    let request = request_with!(AllocateProducerIdsRequest {
         broker_id: 99,
         broker_epoch: 1
     });
-    table.ask_controllers("", 0, &request);
-    let request = ask!(AlterPartitionRequest {
+    table.probe_controllers("", 0, &request);
+    let request = request_with!(AlterPartitionRequest {
         broker_id: 99,
         broker_epoch: 1
     });
-    table.ask_controllers("", 3, &request);
-    let request = ask!(AssignReplicasToDirsRequest {
+    table.probe_controllers("", 3, &request);
+    let request = request_with!(AssignReplicasToDirsRequest {
         broker_id: 99,
         broker_epoch: 1
     });
-    table.ask_controllers("", 0, &request);
+    table.probe_controllers("", 0, &request);
 }

@@ -77,7 +77,7 @@ fn a_group_may_forbid_to_renew_locks() {
         let mut request = member.request(&[(0, 0, RENEW)], 0);
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (0, 0, 0);
         request.is_renew_ack = true;
-        let response = Member::partition_data(&lone.ask(member.on, 2, &request));
+        let response = Member::partition_data(&lone.request(member.on, 2, &request));
         assert_eq!(response.acknowledge_error_code == 0, is_renewed);
     }
 }
@@ -167,7 +167,7 @@ fn records_before_the_last_snapshot_are_deleted_as_often_as_is_set() {
     let start = |lone: &mut Lone| {
         let request = fetch_of(lone, STATES);
         let on = lone.connect();
-        lone.ask(on, 13, &request).responses[0].partitions[0].error_code
+        lone.request(on, 13, &request).responses[0].partitions[0].error_code
     };
     assert_eq!(start(&mut lone), 0);
     lone.pass(21_000);

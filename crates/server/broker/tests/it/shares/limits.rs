@@ -49,7 +49,7 @@ fn dead_letter_sizes(message_bytes_max: &'static str, sizes: &[&[usize]]) -> Vec
     let (on, mut request) = (lone.connect(), fetch_of(&lone, "dlq.t"));
     request.max_bytes = 8 << 20;
     request.topics[0].partitions[0].partition_max_bytes = 8 << 20;
-    let response = lone.ask(on, 13, &request);
+    let response = lone.request(on, 13, &request);
     let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
         panic!("{response:?}");
     };
@@ -171,7 +171,7 @@ fn a_deleted_topic_is_closed_although_a_worker_holds_a_record() {
         ..Default::default()
     };
     let on = lone.connect();
-    assert_eq!(lone.ask(on, 5, &request).responses[0].error_code, 0);
+    assert_eq!(lone.request(on, 5, &request).responses[0].error_code, 0);
     lone.pass(1000);
     assert_eq!(log.strong_count(), 0);
 }
@@ -197,7 +197,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
                 .collect(),
         });
     request.topics = fetched.collect();
-    let response = lone.ask(member.on, 1, &request);
+    let response = lone.request(member.on, 1, &request);
     let results = response
         .responses
         .iter()
@@ -218,7 +218,7 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         ..Default::default()
     };
     assert_eq!(
-        lone.ask(member.on, 1, &request).responses.len(),
+        lone.request(member.on, 1, &request).responses.len(),
         MANY as usize
     );
 
@@ -229,5 +229,5 @@ fn requests_with_very_many_topics_and_partitions_get_one_result_for_each() {
         partitions: partitions.collect(),
     });
     request.forgotten_topics_data = forgotten.collect();
-    assert_eq!(lone.ask(member.on, 1, &request).responses.len(), 1);
+    assert_eq!(lone.request(member.on, 1, &request).responses.len(), 1);
 }

@@ -409,10 +409,10 @@ impl AfterPowerCut {
             .batches
             .last()
             .is_none_or(|last| last.last + 1 == self.end);
-        let wanted = self.start.max(start);
+        let first_required = self.start.max(start);
         let starts = match self.batches.get(from) {
-            Some(first) => first.base <= wanted,
-            None => wanted >= self.end,
+            Some(first) => first.base <= first_required,
+            None => first_required >= self.end,
         };
         follows && ends && starts
     }
@@ -463,18 +463,18 @@ impl AfterPowerCut {
             }
         }
         let stamps: Vec<Timestamp> = all.iter().map(|(at, _)| *at).collect();
-        for wanted in stamps.iter().step_by(3) {
+        for target in stamps.iter().step_by(3) {
             let first = all
                 .iter()
-                .find(|(at, _)| at >= wanted)
+                .find(|(at, _)| at >= target)
                 .map(|(_, offset)| *offset);
             let told = reader
-                .offset_for_timestamp(*wanted)
+                .offset_for_timestamp(*target)
                 .expect("the indexes can be read");
             assert_eq!(
                 told.map(|found| found.offset),
                 first,
-                "{what}: timestamp {wanted:?}"
+                "{what}: timestamp {target:?}"
             );
         }
         let largest = stamps.iter().max().copied();

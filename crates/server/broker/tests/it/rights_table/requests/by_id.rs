@@ -6,7 +6,7 @@ use milena_protocol::*;
 use super::super::{Node, Table};
 use super::{GROUP, PARTITION, TOPIC, batch, make_topic};
 
-pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     let unknown = Uuid::from_parts(7, 7);
     for (what, id) in [
         (", by id", super::topic_id(table, TOPIC)),
@@ -14,16 +14,16 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
     ] {
         records(table, what, id);
         offsets(table, what, id);
-        let topic = ask!(metadata_request::MetadataRequestTopic { topic_id: id });
-        let request = ask!(MetadataRequest {
+        let topic = request_with!(metadata_request::MetadataRequestTopic { topic_id: id });
+        let request = request_with!(MetadataRequest {
             topics: Some(vec![topic])
         });
-        table.ask(what, 12, &request);
+        table.probe(what, 12, &request);
     }
-    table.ask(", by an unknown id", 6, &deletion(unknown));
+    table.probe(", by an unknown id", 6, &deletion(unknown));
     // A broker may still have the topic that the previous user deleted.
     let mut gone = Uuid::ZERO;
-    table.ask_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
+    table.probe_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
         make_topic(table, "t-doomed");
         let id = table.until(|table| {
             Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != gone)
@@ -37,8 +37,8 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn deletion(id: Uuid) -> DeleteTopicsRequest {
-    let topic = ask!(delete_topics_request::DeleteTopicState { topic_id: id });
-    ask!(DeleteTopicsRequest {
+    let topic = request_with!(delete_topics_request::DeleteTopicState { topic_id: id });
+    request_with!(DeleteTopicsRequest {
         topics: vec![topic],
         timeout_ms: 1000
     })
@@ -49,55 +49,55 @@ fn records<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
         index: PARTITION,
         records: Some(batch(false)),
     };
-    let topic = ask!(produce_request::TopicProduceData {
+    let topic = request_with!(produce_request::TopicProduceData {
         topic_id: id,
         partition_data: vec![partition],
     });
-    let request = ask!(ProduceRequest {
+    let request = request_with!(ProduceRequest {
         acks: -1,
         timeout_ms: 1000,
         topic_data: vec![topic],
     });
-    table.ask(what, 13, &request);
-    let partition = ask!(fetch_request::FetchPartition {
+    table.probe(what, 13, &request);
+    let partition = request_with!(fetch_request::FetchPartition {
         partition: PARTITION
     });
-    let topic = ask!(fetch_request::FetchTopic {
+    let topic = request_with!(fetch_request::FetchTopic {
         topic_id: id,
         partitions: vec![partition],
     });
-    let request = ask!(FetchRequest {
+    let request = request_with!(FetchRequest {
         replica_id: -1,
         topics: vec![topic],
         session_epoch: -1,
     });
-    table.ask(what, 17, &request);
+    table.probe(what, 17, &request);
 }
 
 fn offsets<N: Node>(table: &mut Table<'_, N>, what: &str, id: Uuid) {
-    let partition = ask!(offset_commit_request::OffsetCommitRequestPartition {
+    let partition = request_with!(offset_commit_request::OffsetCommitRequestPartition {
         partition_index: PARTITION,
     });
-    let topic = ask!(offset_commit_request::OffsetCommitRequestTopic {
+    let topic = request_with!(offset_commit_request::OffsetCommitRequestTopic {
         topic_id: id,
         partitions: vec![partition],
     });
-    let request = ask!(OffsetCommitRequest {
+    let request = request_with!(OffsetCommitRequest {
         group_id: GROUP.into(),
         generation_id_or_member_epoch: -1,
         topics: vec![topic],
     });
-    table.ask(what, 10, &request);
-    let topic = ask!(offset_fetch_request::OffsetFetchRequestTopics {
+    table.probe(what, 10, &request);
+    let topic = request_with!(offset_fetch_request::OffsetFetchRequestTopics {
         topic_id: id,
         partition_indexes: vec![0],
     });
-    let group = ask!(offset_fetch_request::OffsetFetchRequestGroup {
+    let group = request_with!(offset_fetch_request::OffsetFetchRequestGroup {
         group_id: GROUP.into(),
         topics: Some(vec![topic]),
     });
-    let request = ask!(OffsetFetchRequest {
+    let request = request_with!(OffsetFetchRequest {
         groups: vec![group]
     });
-    table.ask(what, 10, &request);
+    table.probe(what, 10, &request);
 }

@@ -9,7 +9,7 @@ use super::{TOPIC, TRANSACTION};
 
 const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 
-pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     transaction(table);
     consumer_group(table);
     share_group(table);
@@ -19,7 +19,7 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn transaction<N: Node>(table: &mut Table<'_, N>) {
-    let start = ask!(InitProducerIdRequest {
+    let start = request_with!(InitProducerIdRequest {
         transactional_id: Some(TRANSACTION.into()),
         transaction_timeout_ms: 600_000,
         producer_id: -1,
@@ -27,11 +27,11 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
     });
     let producer = table.as_root(4, &start);
     let add = |topic: &'static str| {
-        let topic = ask!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
+        let topic = request_with!(add_partitions_to_txn_request::AddPartitionsToTxnTopic {
             name: topic.into(),
             partitions: vec![0],
         });
-        ask!(AddPartitionsToTxnRequest {
+        request_with!(AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: TRANSACTION.into(),
             v3_and_below_producer_id: producer.producer_id,
             v3_and_below_producer_epoch: producer.producer_epoch,
@@ -39,11 +39,11 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
         })
     };
     table.as_root(3, &add(TOPIC));
-    let request = ask!(DescribeTransactionsRequest {
+    let request = request_with!(DescribeTransactionsRequest {
         transactional_ids: vec![TRANSACTION.into()]
     });
-    table.ask(", that is open", 0, &request);
-    table.ask_each::<AddPartitionsToTxnRequest>(
+    table.probe(", that is open", 0, &request);
+    table.probe_each::<AddPartitionsToTxnRequest>(
         ", an internal topic, by root",
         3,
         |table, _, _| table.as_root(3, &add("__consumer_offsets")),
@@ -51,7 +51,7 @@ fn transaction<N: Node>(table: &mut Table<'_, N>) {
 }
 
 fn joining(group: Str) -> ConsumerGroupHeartbeatRequest {
-    ask!(ConsumerGroupHeartbeatRequest {
+    request_with!(ConsumerGroupHeartbeatRequest {
         group_id: group,
         member_id: MEMBER.into(),
         rebalance_timeout_ms: 60_000,
@@ -68,19 +68,19 @@ fn consumer_group<N: Node>(table: &mut Table<'_, N>) {
         heartbeat.member_epoch = response.member_epoch;
         response.assignment?.topic_partitions.pop()
     });
-    let request = ask!(ConsumerGroupDescribeRequest {
+    let request = request_with!(ConsumerGroupDescribeRequest {
         group_ids: vec![group()]
     });
-    table.ask(", with a member", 1, &request);
-    let request = ask!(DescribeGroupsRequest {
+    table.probe(", with a member", 1, &request);
+    let request = request_with!(DescribeGroupsRequest {
         groups: vec![group()]
     });
-    table.ask(", of the consumer protocol", 6, &request);
+    table.probe(", of the consumer protocol", 6, &request);
 }
 
 fn share_group<N: Node>(table: &mut Table<'_, N>) {
     let group = || Str::from("g-queue");
-    let mut heartbeat = ask!(ShareGroupHeartbeatRequest {
+    let mut heartbeat = request_with!(ShareGroupHeartbeatRequest {
         group_id: group(),
         member_id: MEMBER.into(),
         subscribed_topic_names: Some(vec![TOPIC.into()]),
@@ -90,30 +90,30 @@ fn share_group<N: Node>(table: &mut Table<'_, N>) {
         heartbeat.member_epoch = response.member_epoch;
         response.assignment?.topic_partitions.pop()
     });
-    let request = ask!(ShareGroupDescribeRequest {
+    let request = request_with!(ShareGroupDescribeRequest {
         group_ids: vec![group()]
     });
-    table.ask(", with a member", 1, &request);
-    let all = ask!(
+    table.probe(", with a member", 1, &request);
+    let all = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
             group_id: group(),
             topics: None,
         }
     );
-    let request = ask!(DescribeShareGroupOffsetsRequest { groups: vec![all] });
-    table.ask(", all of a group with a member", 0, &request);
+    let request = request_with!(DescribeShareGroupOffsetsRequest { groups: vec![all] });
+    table.probe(", all of a group with a member", 0, &request);
 }
 
 fn streams_group<N: Node>(table: &mut Table<'_, N>) {
     let group = || Str::from("g-streams");
-    let part = ask!(streams_group_heartbeat_request::Subtopology {
+    let part = request_with!(streams_group_heartbeat_request::Subtopology {
         subtopology_id: "0".into(),
         source_topics: vec![TOPIC.into()],
     });
-    let topology = ask!(streams_group_heartbeat_request::Topology {
+    let topology = request_with!(streams_group_heartbeat_request::Topology {
         subtopologies: vec![part]
     });
-    let heartbeat = ask!(StreamsGroupHeartbeatRequest {
+    let heartbeat = request_with!(StreamsGroupHeartbeatRequest {
         group_id: group(),
         member_id: MEMBER.into(),
         rebalance_timeout_ms: 60_000,
@@ -124,22 +124,22 @@ fn streams_group<N: Node>(table: &mut Table<'_, N>) {
         process_id: Some("p".into()),
     });
     assert_eq!(table.as_root(0, &heartbeat).error_code, 0);
-    let request = ask!(StreamsGroupDescribeRequest {
+    let request = request_with!(StreamsGroupDescribeRequest {
         group_ids: vec![group()]
     });
-    table.ask(", with a member", 0, &request);
-    let request = ask!(StreamsGroupTopologyDescriptionUpdateRequest {
+    table.probe(", with a member", 0, &request);
+    let request = request_with!(StreamsGroupTopologyDescriptionUpdateRequest {
         group_id: group(),
         member_id: "no-member".into(),
     });
-    table.ask("", 0, &request);
+    table.probe("", 0, &request);
 }
 
 /// Each user subscribes by regular expression in a separate group. The assignment is recorded once the expression is
 /// resolved.
 fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
     let what = ", by a regular expression";
-    table.ask_each::<ConsumerGroupHeartbeatRequest>(what, 1, |table, name, number| {
+    table.probe_each::<ConsumerGroupHeartbeatRequest>(what, 1, |table, name, number| {
         let group = Str::from(format!("g-regex-{number}"));
         let mut heartbeat = joining(group.clone());
         heartbeat.subscribed_topic_regex = Some(TOPIC.into());
@@ -164,14 +164,14 @@ fn regular_expressions<N: Node>(table: &mut Table<'_, N>) {
 fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     const NAME: &str = "t-revoked";
     super::make_topic(table, NAME);
-    let partition = ask!(fetch_request::FetchPartition {
+    let partition = request_with!(fetch_request::FetchPartition {
         partition_max_bytes: 1000
     });
-    let topic = ask!(fetch_request::FetchTopic {
+    let topic = request_with!(fetch_request::FetchTopic {
         topic: NAME.into(),
         partitions: vec![partition],
     });
-    let opening = ask!(FetchRequest {
+    let opening = request_with!(FetchRequest {
         replica_id: -1,
         session_epoch: 0,
         topics: vec![topic],
@@ -181,7 +181,7 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     alone.session_epoch = -1;
     table.until(|table| (code(table.as_user("everybody", 11, &alone)) == 0).then_some(()));
     let next = |session_id, session_epoch| {
-        ask!(FetchRequest {
+        request_with!(FetchRequest {
             replica_id: -1,
             session_id: session_id,
             session_epoch: session_epoch,
@@ -207,7 +207,7 @@ fn fetch_sessions<N: Node>(table: &mut Table<'_, N>) {
     let refused = ErrorCode::TopicAuthorizationFailed.code();
     table.until(|table| (code(table.as_user("everybody", 11, &alone)) == refused).then_some(()));
     let what = ", in a session from before a denial";
-    table.ask_each::<FetchRequest>(what, 11, |table, name, number| {
+    table.probe_each::<FetchRequest>(what, 11, |table, name, number| {
         table.as_user(name, 11, &next(sessions[number], 2))
     });
 }

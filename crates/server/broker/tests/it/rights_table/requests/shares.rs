@@ -8,12 +8,12 @@ use super::{PARTITION, TOPIC};
 
 const GROUP: &str = "g-shares";
 
-pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
+pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     members(table);
     let ids = || vec![Str::from(GROUP)];
-    table.ask("", 1, &ask!(ShareGroupDescribeRequest { group_ids: ids() }));
-    let request = ask!(StreamsGroupDescribeRequest { group_ids: ids() });
-    table.ask("", 0, &request);
+    table.probe("", 1, &request_with!(ShareGroupDescribeRequest { group_ids: ids() }));
+    let request = request_with!(StreamsGroupDescribeRequest { group_ids: ids() });
+    table.probe("", 0, &request);
     let id = super::topic_id(table, TOPIC);
     fetches(table, id);
     offsets(table);
@@ -22,42 +22,42 @@ pub fn ask_all<N: Node>(table: &mut Table<'_, N>) {
 
 fn members<N: Node>(table: &mut Table<'_, N>) {
     for (what, topic) in [("", None), (", to a topic", Some(TOPIC))] {
-        let request = ask!(ShareGroupHeartbeatRequest {
+        let request = request_with!(ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: "AAAAAAAAAAAAAAAAAAAAAQ".into(),
             member_epoch: 5,
             subscribed_topic_names: topic.map(|topic| vec![topic.into()]),
         });
-        table.ask(what, 1, &request);
+        table.probe(what, 1, &request);
         let topology = topic.map(|topic| {
-            let part = ask!(streams_group_heartbeat_request::Subtopology {
+            let part = request_with!(streams_group_heartbeat_request::Subtopology {
                 subtopology_id: "0".into(),
                 source_topics: vec![topic.into()],
             });
-            ask!(streams_group_heartbeat_request::Topology {
+            request_with!(streams_group_heartbeat_request::Topology {
                 subtopologies: vec![part]
             })
         });
-        let request = ask!(StreamsGroupHeartbeatRequest {
+        let request = request_with!(StreamsGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: "no-member".into(),
             member_epoch: 5,
             topology: topology,
         });
-        table.ask(what, 0, &request);
+        table.probe(what, 0, &request);
     }
 }
 
 fn fetches<N: Node>(table: &mut Table<'_, N>, id: Uuid) {
-    table.ask_anew("", 1, |number| {
-        let partition = ask!(share_fetch_request::FetchPartition {
+    table.probe_numbered("", 1, |number| {
+        let partition = request_with!(share_fetch_request::FetchPartition {
             partition_index: PARTITION
         });
-        let topic = ask!(share_fetch_request::FetchTopic {
+        let topic = request_with!(share_fetch_request::FetchTopic {
             topic_id: id,
             partitions: vec![partition],
         });
-        ask!(ShareFetchRequest {
+        request_with!(ShareFetchRequest {
             group_id: Some(GROUP.into()),
             member_id: Some(Str::from(format!("AAAAAAAAAAAAAAAAAA{number:03}A"))),
             max_records: 1,
@@ -65,76 +65,76 @@ fn fetches<N: Node>(table: &mut Table<'_, N>, id: Uuid) {
             topics: vec![topic],
         })
     });
-    let request = ask!(ShareAcknowledgeRequest {
+    let request = request_with!(ShareAcknowledgeRequest {
         group_id: Some(GROUP.into()),
         member_id: Some("AAAAAAAAAAAAAAAAAAAAAQ".into()),
         share_session_epoch: 5,
     });
-    table.ask("", 1, &request);
+    table.probe("", 1, &request);
 }
 
 fn offsets<N: Node>(table: &mut Table<'_, N>) {
-    let topic = ask!(
+    let topic = request_with!(
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic {
             topic_name: TOPIC.into(),
             partitions: vec![0],
         }
     );
     for (what, topics) in [("", Some(vec![topic])), (", all", None)] {
-        let group = ask!(
+        let group = request_with!(
             describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup {
                 group_id: GROUP.into(),
                 topics: topics,
             }
         );
-        let request = ask!(DescribeShareGroupOffsetsRequest {
+        let request = request_with!(DescribeShareGroupOffsetsRequest {
             groups: vec![group]
         });
-        table.ask(what, 0, &request);
+        table.probe(what, 0, &request);
     }
-    let partition = ask!(
+    let partition = request_with!(
         alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition {
             partition_index: PARTITION,
         }
     );
-    let topic = ask!(
+    let topic = request_with!(
         alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic {
             topic_name: TOPIC.into(),
             partitions: vec![partition],
         }
     );
-    let request = ask!(AlterShareGroupOffsetsRequest {
+    let request = request_with!(AlterShareGroupOffsetsRequest {
         group_id: GROUP.into(),
         topics: vec![topic],
     });
-    table.ask("", 0, &request);
-    let topic = ask!(
+    table.probe("", 0, &request);
+    let topic = request_with!(
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic {
             topic_name: TOPIC.into(),
         }
     );
-    let request = ask!(DeleteShareGroupOffsetsRequest {
+    let request = request_with!(DeleteShareGroupOffsetsRequest {
         group_id: GROUP.into(),
         topics: vec![topic],
     });
-    table.ask("", 0, &request);
+    table.probe("", 0, &request);
 }
 
 /// A state request for a nonexistent partition.
 macro_rules! state {
     ($table:expr, $id:expr, $request:ident, $module:ident, $topic:ident) => {
-        let partition = ask!($module::PartitionData {
+        let partition = request_with!($module::PartitionData {
             partition: PARTITION
         });
-        let topic = ask!($module::$topic {
+        let topic = request_with!($module::$topic {
             topic_id: $id,
             partitions: vec![partition],
         });
-        let request = ask!($request {
+        let request = request_with!($request {
             group_id: GROUP.into(),
             topics: vec![topic],
         });
-        $table.ask("", 0, &request);
+        $table.probe("", 0, &request);
     };
 }
 

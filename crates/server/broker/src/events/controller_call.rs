@@ -86,8 +86,8 @@ impl PeerRequest for QuorumRequest {
 
 /// One request to the active controller.
 #[derive(Debug)]
-pub struct Ask {
-    pub wanted: QuorumRequest,
+pub struct ControllerCall {
+    pub request: QuorumRequest,
     /// `None` for a request of this node itself.
     pub client: Option<Client>,
     /// Receives the response instead of the client. If there is neither, the outcome is visible in the committed
@@ -99,9 +99,9 @@ pub struct Ask {
     pub deadline: Instant,
 }
 
-impl Ask {
+impl ControllerCall {
     /// A request of this node itself.
-    pub fn own(request: impl Into<ControllerRequest>, then: Option<Arc<dyn Then>>) -> Ask {
+    pub fn own(request: impl Into<ControllerRequest>, then: Option<Arc<dyn Then>>) -> ControllerCall {
         let request = Box::new(request.into());
         let context = RequestContext {
             version: request.api_key().max_version(),
@@ -109,8 +109,8 @@ impl Ask {
             own: true,
             ..RequestContext::default()
         };
-        Ask {
-            wanted: QuorumRequest::Controller(request, context),
+        ControllerCall {
+            request: QuorumRequest::Controller(request, context),
             client: None,
             then,
             travels: true,
@@ -136,7 +136,7 @@ impl Ask {
         let Some(client) = &mut self.client else {
             return Ok(());
         };
-        match (client.needs.take(), &mut self.wanted) {
+        match (client.needs.take(), &mut self.request) {
             (Some(Needs::Cluster(operation)), _) => {
                 client.caller.need(operation, Resource::Cluster)
             }
@@ -163,7 +163,7 @@ impl Ask {
 
     /// Fails every part of the request with an error code.
     pub fn refuse(self, code: ErrorCode, out: &mut Outbox) {
-        match &self.wanted {
+        match &self.request {
             QuorumRequest::Controller(request, context) => {
                 let refused = request.refused(code, context.version);
                 self.respond(refused, out);

@@ -9,9 +9,9 @@ use crate::events::caller::{Amends, ClientRequest};
 use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, ToCoordinator};
 
 impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
-    fn ask(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
+    fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let to = self.caller.to;
-        ask::<K, R>(*self, |amends| RespondTo::Client(to, amends), dispatcher, now);
+        dispatch_request::<K, R>(*self, |amends| RespondTo::Client(to, amends), dispatcher, now);
     }
 
     fn is_quick(&self) -> bool {
@@ -24,13 +24,13 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
 }
 
 /// `to` holds the destination of the response and the changes to apply to it.
-pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
-    asked: ClientRequest<R>,
-    to: impl FnOnce(Amends) -> RespondTo<K::Asker>,
+pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
+    request: ClientRequest<R>,
+    to: impl FnOnce(Amends) -> RespondTo<K::Requester>,
     dispatcher: &mut DispatcherOf<K>,
     now: Now,
 ) {
-    let mut caller = asked.caller;
+    let mut caller = request.caller;
     let context = RequestContext {
         api_version: caller.version(),
         client_id: caller.client_id.take().unwrap_or_default(),
@@ -40,5 +40,5 @@ pub(crate) fn ask<K: Kind, R: Request<K::Shard>>(
             None => None,
         },
     };
-    asked.request.ask(dispatcher, to(asked.amends), context, now);
+    request.request.dispatch(dispatcher, to(request.amends), context, now);
 }

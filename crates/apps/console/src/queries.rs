@@ -185,8 +185,8 @@ pub async fn offsets(
     let led = partitions
         .iter()
         .filter(|(topic, partition)| client.leader(topic, *partition).is_ok());
-    let asked = led.map(|partition| (partition.clone(), time)).collect();
-    let found = list_offsets(client, &asked, false).await?;
+    let requested = led.map(|partition| (partition.clone(), time)).collect();
+    let found = list_offsets(client, &requested, false).await?;
     Ok(found
         .into_iter()
         .map(|(partition, (offset, _))| (partition, offset))
