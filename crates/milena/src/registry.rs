@@ -148,13 +148,13 @@ pub fn main(args: &[String]) -> i32 {
         milena_tools::out(USAGE);
         return 0;
     }
-    let failed = |why: String, status| {
-        milena_tools::err(format_args!("milena schema-registry: {why}\n"));
+    let failed = |reason: String, status| {
+        milena_tools::err(format_args!("milena schema-registry: {reason}\n"));
         status
     };
     let keys = match parse(args) {
         Ok(keys) => keys,
-        Err(why) => return failed(why, 2),
+        Err(reason) => return failed(reason, 2),
     };
     let log = Log::begin();
     match start_alone(&keys) {
@@ -162,8 +162,8 @@ pub fn main(args: &[String]) -> i32 {
             log.announcer()(&format!("The schema registry serves on {}", registry.url));
             milena_tools::wait_for_stop().map_or_else(|error| failed(error.to_string(), 1), |()| 0)
         }
-        Err(why) => failed(
-            with_remedy_if_in_use(why, "Choose another port with --listener HOST:PORT."),
+        Err(reason) => failed(
+            with_remedy_if_in_use(reason, "Choose another port with --listener HOST:PORT."),
             1,
         ),
     }

@@ -41,8 +41,8 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
             milena_tools::out(format_args!("{USAGE}\n{}\n", local::USAGE));
             return ExitCode::SUCCESS;
         }
-        Err(why) => {
-            milena_tools::err(format_args!("{why}\n{USAGE}\n"));
+        Err(reason) => {
+            milena_tools::err(format_args!("{reason}\n{USAGE}\n"));
             return ExitCode::FAILURE;
         }
     };
@@ -56,10 +56,10 @@ pub fn start(args: Vec<OsString>) -> ExitCode {
     }
     match run(arguments, log) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
+        Err(reason) => {
             // The error refers to Kafka's script name, so substitute the command that is installed here.
             let storage = milena_tools::command("kafka-storage");
-            tracing::error!("{}", why.replace("kafka-storage.sh", &storage));
+            tracing::error!("{}", reason.replace("kafka-storage.sh", &storage));
             ExitCode::FAILURE
         }
     }
@@ -224,11 +224,11 @@ fn start_apps(
     let own = listeners.map(|(told, (name, host, port))| Own::new(name, told, (host, *port)));
     let own: Vec<Own> = own.collect();
     let registry = registry::start(config, &own, ready)
-        .map_err(|why| format!("cannot start the schema registry: {why}"))
+        .map_err(|reason| format!("cannot start the schema registry: {reason}"))
         .inspect_err(|error| tracing::error!("{error}"));
     let schemas = registry.iter().flatten().next().map(registry::source);
     let console = Console::start(config, &own, ready.broker.clone(), schemas).transpose();
-    let console = console.inspect_err(|why| warn!("cannot start the console: {why}"));
+    let console = console.inspect_err(|reason| warn!("cannot start the console: {reason}"));
     (console.ok().flatten(), registry)
 }
 
@@ -236,7 +236,7 @@ fn start_apps(
 fn read_logins(path: &Path) -> Result<JaasFile, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let file = text.and_then(|text| JaasFile::parse(&text).map_err(|error| error.to_string()));
-    file.map_err(|why| format!("java.security.auth.login.config={}: {why}", path.display()))
+    file.map_err(|reason| format!("java.security.auth.login.config={}: {reason}", path.display()))
 }
 
 /// Formats the default data directory on first use, as a single-node cluster.

@@ -35,9 +35,9 @@ struct Options {
 fn main() -> ExitCode {
     let options = match parse(std::env::args().skip(1)) {
         Ok(options) => options,
-        Err(why) => {
+        Err(reason) => {
             let names: Vec<&str> = TARGETS.iter().map(|target| target.name).collect();
-            eprintln!("{why}\nfuzz [--cases N] [--seed N] [TARGET…]");
+            eprintln!("{reason}\nfuzz [--cases N] [--seed N] [TARGET…]");
             eprintln!("targets: {}", names.join(", "));
             return ExitCode::from(2);
         }

@@ -42,8 +42,8 @@ impl World {
         let Some(node) = self.picked(pick) else {
             return;
         };
-        if let Some(why) = self.refuses(node, &fault.kind) {
-            return self.note_node(node, format!("is spared: {why}"));
+        if let Some(reason) = self.refuses(node, &fault.kind) {
+            return self.note_node(node, format!("is spared: {reason}"));
         }
         self.note_node(node, format!("FAULT {:?}", fault.kind));
         self.figures.faults += 1;

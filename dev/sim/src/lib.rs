@@ -103,15 +103,15 @@ fn run_it(plan: &Plan, transcript: Transcript) -> Outcome {
     if let Some(mistake) = plan.shape.mistake {
         return histories::run(plan, mistake, transcript);
     }
-    let (nodes, why) = match life::machines(plan) {
+    let (nodes, reason) = match life::machines(plan) {
         Ok(nodes) => (nodes, None),
-        Err(why) => (Vec::new(), Some(why)),
+        Err(reason) => (Vec::new(), Some(reason)),
     };
     let mut world = World::new(plan.clone(), nodes, clients(plan), transcript);
     let shape = format!("{:?}", plan.shape);
     world.note("---", format!("seed {}: {shape}", plan.seed));
-    if let Some(why) = why {
-        world.check(broken("it-begins", why));
+    if let Some(reason) = reason {
+        world.check(broken("it-begins", reason));
     }
     for node in (0..world.nodes.len()).filter(|node| !plan.joins_later(*node)) {
         let at = world.prng.below(200 * MILLI);

@@ -143,7 +143,7 @@ fn config(id: i32, roles: Roles, shape: &Shape) -> Result<NodeConfig, String> {
     let config = NodeConfig::from_properties(&properties);
     config
         .map(|(config, _)| config)
-        .map_err(|why| why.to_string())
+        .map_err(|reason| reason.to_string())
 }
 
 /// A node's storage and thread settings.
@@ -409,8 +409,8 @@ impl World {
         match started {
             Ok(Ok(parts)) => self.begin(node, Live::new(parts, bucket, self.now), out),
             Ok(Err(_)) if self.nodes[node].has_lied => self.kill(node, SECOND),
-            Ok(Err(why)) => {
-                let how = format!("n{}: {why}", node + 1);
+            Ok(Err(reason)) => {
+                let how = format!("n{}: {reason}", node + 1);
                 self.check(broken("it-starts", how));
             }
             Err(panic) => {

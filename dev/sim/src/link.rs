@@ -169,10 +169,10 @@ impl World {
                 Action::Connect => self.open(opener),
                 Action::Opened(_) => {}
                 Action::LogIn(_) => unreachable!("a password is known at once"),
-                Action::Close(why) => {
+                Action::Close(reason) => {
                     assert!(
-                        !matches!(why, Closed::Login(_)),
-                        "all have passwords: {why}"
+                        !matches!(reason, Closed::Login(_)),
+                        "all have passwords: {reason}"
                     );
                     self.hang_up(opener);
                 }

@@ -79,8 +79,8 @@ impl Options {
 fn main() -> ExitCode {
     let options = match options(std::env::args().skip(1)) {
         Ok(options) => options,
-        Err(why) => {
-            eprintln!("{why}\n{HELP}");
+        Err(reason) => {
+            eprintln!("{reason}\n{HELP}");
             return ExitCode::from(2);
         }
     };
@@ -313,7 +313,7 @@ impl Sum {
         match unreached(&self.reached) {
             Ok(left) if left.is_empty() => {}
             Ok(left) => println!("no seed reached:\n  {}", left.join("\n  ")),
-            Err(why) => println!("the source can't be read, which names the rare branches: {why}"),
+            Err(reason) => println!("the source can't be read, which names the rare branches: {reason}"),
         }
     }
 }

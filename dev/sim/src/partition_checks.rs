@@ -724,15 +724,15 @@ pub fn walk(
     let reader = hosted.partition.reader();
     let mut at = from;
     while at < upto {
-        let unread = |why: String| {
+        let unread = |error: String| {
             broken(
                 "log-is-readable",
-                format!("{}: {why}", hosted.partition.name),
+                format!("{}: {error}", hosted.partition.name),
             )
         };
         let slice = match reader.read(at, READ_BYTES, upto, true) {
             Ok(slice) => slice,
-            Err(why) => return unread(format!("{why:?}")),
+            Err(error) => return unread(format!("{error:?}")),
         };
         let Some(file) = slice.file else {
             if may_have_gaps(hosted) {
@@ -742,13 +742,13 @@ pub fn walk(
         };
         let bytes = match file.read() {
             Ok(bytes) => bytes,
-            Err(why) => return unread(why.to_string()),
+            Err(error) => return unread(error.to_string()),
         };
         let before = at;
         for batch in batches(Bytes::from(bytes)) {
             let batch = match batch {
                 Ok(batch) => batch,
-                Err(why) => return unread(format!("{why:?}")),
+                Err(error) => return unread(format!("{error:?}")),
             };
             let (base, last) = (batch.header().base_offset(), batch.header().last_offset());
             if last >= upto {

@@ -193,7 +193,7 @@ impl World {
     fn transmit(&mut self, id: ConnId) {
         while let Some(end) = self.net.get(id).and_then(|conn| conn.end.as_mut()) {
             let Some(frame) = end.poll_transmit() else {
-                let why = end.refused().map(ToString::to_string);
+                let reason = end.refused().map(ToString::to_string);
                 return match end.next_step() {
                     Next::Wait if end.is_muted() => {
                         let pause = end.muted_for(Instant(self.now));
@@ -202,7 +202,7 @@ impl World {
                     }
                     Next::Wait => {}
                     Next::Execute => self.serve(id),
-                    Next::Close => self.close_server_end(id, &why.unwrap_or_default()),
+                    Next::Close => self.close_server_end(id, &reason.unwrap_or_default()),
                 };
             };
             match bytes_of(&frame) {
@@ -211,7 +211,7 @@ impl World {
                     let departure = self.net.send(id, false, Parcel::Frame(bytes), self.now);
                     self.depart(departure);
                 }
-                Err(why) => return self.close_server_end(id, &why),
+                Err(reason) => return self.close_server_end(id, &reason),
             }
         }
     }
@@ -234,14 +234,14 @@ impl World {
         }
     }
 
-    fn close_server_end(&mut self, id: ConnId, why: &str) {
+    fn close_server_end(&mut self, id: ConnId, reason: &str) {
         let Some(conn) = self.net.get(id) else {
             return;
         };
         conn.end = None;
         let server = conn.server;
         self.hung_up(server, id);
-        self.note_node(server, format!("closes a connection: {why}"));
+        self.note_node(server, format!("closes a connection: {reason}"));
         let departure = self.net.send(id, false, Parcel::Closed, self.now);
         self.depart(departure);
     }

@@ -277,7 +277,7 @@ impl World {
                 self.note_node(node, "serves");
             }
             Post::Left => self.leave(node),
-            Post::Halt(why) => self.halt(node, &why),
+            Post::Halt(reason) => self.halt(node, &reason),
             _ => self.schedule_waiters(node),
         }
     }
@@ -318,10 +318,10 @@ impl World {
     }
 
     /// Handles a node that halts itself.
-    fn halt(&mut self, node: usize, why: &str) {
-        self.note_node(node, format!("halts: {why}"));
+    fn halt(&mut self, node: usize, reason: &str) {
+        self.note_node(node, format!("halts: {reason}"));
         if !self.nodes[node].disk_failed && !self.nodes[node].has_lied {
-            self.check(broken("no-halt", format!("n{}: {why}", node + 1)));
+            self.check(broken("no-halt", format!("n{}: {reason}", node + 1)));
         }
         match self.nodes[node].armed {
             // Data that a failed fsync left only in the cache is unreliable.

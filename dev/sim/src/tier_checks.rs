@@ -194,7 +194,7 @@ fn change_state(log: &mut TieredLog, update: &SegmentUpdate, bucket: &Bucket) ->
 /// [57]: the objects of a finished upload hold exactly the committed batches of its range.
 fn upload_is_complete(log: &TieredLog, segment: &mut Segment, bucket: &Bucket) -> Check {
     let metadata = &segment.metadata;
-    let wrong = |why: String| broken("uploads-are-complete", format!("{metadata:?}: {why}"));
+    let wrong = |reason: String| broken("uploads-are-complete", format!("{metadata:?}: {reason}"));
     let bytes = match bucket.read(metadata) {
         Ok(bytes) => bytes,
         Err(error) => return wrong(error.to_string()),

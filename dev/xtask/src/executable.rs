@@ -21,7 +21,7 @@ pub fn check(path: &Path, platform: &str) -> Result<(), String> {
     let read =
         File::open(path).and_then(|file| file.take(HEADER_BYTES_MAX).read_to_end(&mut header));
     read.map_err(|error| format!("{}: {error}", path.display()))?;
-    check_header(&header, platform).map_err(|why| format!("{} {why}", path.display()))
+    check_header(&header, platform).map_err(|reason| format!("{} {reason}", path.display()))
 }
 
 fn check_header(header: &[u8], platform: &str) -> Result<(), String> {

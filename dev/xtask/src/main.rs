@@ -136,8 +136,8 @@ fn main() -> ExitCode {
     };
     match task(&arguments[1..]) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            eprintln!("xtask {name}: {why}");
+        Err(reason) => {
+            eprintln!("xtask {name}: {reason}");
             ExitCode::FAILURE
         }
     }

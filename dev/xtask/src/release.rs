@@ -75,7 +75,7 @@ impl Platform {
         for other in PLATFORMS.iter().filter(|other| other.arch != own.arch) {
             match other.check_compilers() {
                 Ok(()) => all.push(*other),
-                Err(why) => println!("a platform is left out: {why}"),
+                Err(reason) => println!("a platform is left out: {reason}"),
             }
         }
         all

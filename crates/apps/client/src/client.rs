@@ -202,7 +202,7 @@ impl Client {
                         address: address.to_string(),
                         named,
                         advertised: true,
-                        why: "no response in time".into(),
+                        reason: "no response in time".into(),
                     })
                 });
                 (id, opened)

@@ -157,8 +157,8 @@ impl Properties<'_> {
         };
         let found = allowed.iter().find(|word| **word == text);
         found.copied().ok_or_else(|| {
-            let why = format!("String must be one of: {}", allowed.join(", "));
-            invalid(key, text, &why)
+            let reason = format!("String must be one of: {}", allowed.join(", "));
+            invalid(key, text, &reason)
         })
     }
 }
@@ -216,9 +216,9 @@ fn sign(text: &str) -> (bool, &str) {
     }
 }
 
-pub(crate) fn invalid(key: &str, value: &str, why: &str) -> Error {
+pub(crate) fn invalid(key: &str, value: &str, reason: &str) -> Error {
     Error::Config(format!(
-        "Invalid value {value} for configuration {key}: {why}"
+        "Invalid value {value} for configuration {key}: {reason}"
     ))
 }
 

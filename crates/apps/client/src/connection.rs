@@ -78,14 +78,14 @@ impl Shared {
                     let opened = state.opened.take();
                     drop(opened.map(|opened| opened.send(versions)));
                 }
-                Action::Close(why) => self.close(state, self.error(why)),
+                Action::Close(reason) => self.close(state, self.error(reason)),
             }
         }
     }
 
     /// Records the reason and closes the socket.
-    fn close(&self, state: &mut State, why: Error) {
-        state.ended.get_or_insert(why);
+    fn close(&self, state: &mut State, reason: Error) {
+        state.ended.get_or_insert(reason);
         state.opened = None;
         for task in state.tasks.drain(..) {
             task.abort();
@@ -93,22 +93,22 @@ impl Shared {
     }
 
     /// Closes the connection and fails all pending requests.
-    fn end(&self, why: String) {
-        self.end_with(self.disconnected(why));
+    fn end(&self, reason: String) {
+        self.end_with(self.disconnected(reason));
     }
 
     /// Closes the connection after a socket error.
     fn fail(&self, error: &std::io::Error) {
         let peer = self.peer.clone();
         self.end_with(match tls_cause(error) {
-            Some(why) => Error::Tls { peer, why },
+            Some(reason) => Error::Tls { peer, reason },
             None => self.disconnected(error.to_string()),
         });
     }
 
-    fn end_with(&self, why: Error) {
+    fn end_with(&self, reason: Error) {
         let mut state = self.lock();
-        self.close(&mut state, why);
+        self.close(&mut state, reason);
         state.link.ended(CallError::Unreachable, self.now());
         self.carry_out(&mut state);
     }
@@ -131,30 +131,30 @@ impl Shared {
         ended.unwrap_or_else(|| self.disconnected("the connection is closed".into()))
     }
 
-    fn disconnected(&self, why: String) -> Error {
+    fn disconnected(&self, reason: String) -> Error {
         let peer = self.peer.clone();
-        Error::Disconnected { peer, why }
+        Error::Disconnected { peer, reason }
     }
 
-    fn malformed(&self, api: ApiKey, why: &str) -> Error {
+    fn malformed(&self, api: ApiKey, reason: &str) -> Error {
         Error::Malformed {
             peer: self.peer.clone(),
-            what: format!("a malformed {api} response: {why}"),
+            what: format!("a malformed {api} response: {reason}"),
         }
     }
 
-    fn error(&self, why: Closed) -> Error {
-        match why {
+    fn error(&self, reason: Closed) -> Error {
+        match reason {
             Closed::Refused(_, code) => {
                 let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
                 Error::refused(code, None)
             }
-            Closed::Malformed(api, why) => self.malformed(api, &why),
-            Closed::Login(why) => Error::Login {
+            Closed::Malformed(api, reason) => self.malformed(api, &reason),
+            Closed::Login(reason) => Error::Login {
                 peer: self.peer.clone(),
-                why,
+                reason,
             },
-            why => self.disconnected(why.to_string()),
+            reason => self.disconnected(reason.to_string()),
         }
     }
 }
@@ -187,11 +187,11 @@ impl Connection {
         config: &ClientConfig,
         security: &Security,
     ) -> Result<Connection, Error> {
-        let failed = |why: String| Error::Connect {
+        let failed = |reason: String| Error::Connect {
             address: address.to_string(),
             named: named.to_string(),
             advertised,
-            why,
+            reason,
         };
         security.ready().await?;
         let peer = format!("{named} {address}");
@@ -200,14 +200,14 @@ impl Connection {
         let stream = stream.map_err(failed)?;
         stream.set_nodelay(true).ok();
         let secured = security.secure(stream, &address.host, connecting).await;
-        let (reading, writing) = secured.map_err(|why| match why {
-            Unsecured::Refused(why) => Error::Tls {
+        let (reading, writing) = secured.map_err(|reason| match reason {
+            Unsecured::Refused(reason) => Error::Tls {
                 peer: peer.clone(),
-                why,
+                reason,
             },
-            Unsecured::Ended(why) => Error::Disconnected {
+            Unsecured::Ended(reason) => Error::Disconnected {
                 peer: peer.clone(),
-                why: format!("TLS handshake failed: {why}"),
+                reason: format!("TLS handshake failed: {reason}"),
             },
         })?;
         let (opened, opening) = oneshot::channel();
@@ -267,8 +267,8 @@ impl Connection {
     }
 
     /// Closes the connection for all handles.
-    pub(crate) fn end(&self, why: &str) {
-        self.shared.end(why.to_string());
+    pub(crate) fn end(&self, reason: &str) {
+        self.shared.end(reason.to_string());
     }
 
     /// The highest version of an API that both sides support, if any.

@@ -15,14 +15,14 @@ pub enum Error {
         address: String,
         named: String,
         advertised: bool,
-        why: String,
+        reason: String,
     },
     /// The connection was closed before the response arrived.
-    Disconnected { peer: String, why: String },
+    Disconnected { peer: String, reason: String },
     /// The TLS handshake failed: a certificate was not accepted, or client and server support different versions or cipher suites.
-    Tls { peer: String, why: String },
+    Tls { peer: String, reason: String },
     /// Authentication failed.
-    Login { peer: String, why: String },
+    Login { peer: String, reason: String },
     /// There was no response within `request.timeout.ms`.
     NoResponse {
         peer: String,
@@ -118,30 +118,30 @@ impl fmt::Display for Error {
                 address,
                 named,
                 advertised: true,
-                why,
+                reason,
             } => write!(
                 f,
-                "{named} advertises the address {address}, which cannot be reached from here ({why}): either the \
+                "{named} advertises the address {address}, which cannot be reached from here ({reason}): either the \
                  node is down, or its advertised.listeners must be set to a reachable address"
             ),
             Error::Connect {
                 address,
                 named,
                 advertised: false,
-                why,
+                reason,
             } => write!(
                 f,
-                "{named} {address} cannot be reached ({why}): check the address and that the server is running"
+                "{named} {address} cannot be reached ({reason}): check the address and that the server is running"
             ),
-            Error::Disconnected { peer, why } => {
-                write!(f, "{peer} closed the connection: {why}")
+            Error::Disconnected { peer, reason } => {
+                write!(f, "{peer} closed the connection: {reason}")
             }
-            Error::Tls { peer, why } => {
-                write!(f, "TLS handshake with the {peer} failed: {why}")
+            Error::Tls { peer, reason } => {
+                write!(f, "TLS handshake with the {peer} failed: {reason}")
             }
-            Error::Login { peer, why } => write!(
+            Error::Login { peer, reason } => write!(
                 f,
-                "Authentication with the {peer} failed: {why}. Check sasl.mechanism and sasl.jaas.config"
+                "Authentication with the {peer} failed: {reason}. Check sasl.mechanism and sasl.jaas.config"
             ),
             Error::NoResponse { peer, api, after } => {
                 write!(

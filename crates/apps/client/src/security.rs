@@ -186,7 +186,7 @@ impl Security {
                 Ok((Box::new(reading), Box::new(writing)))
             }
             Ok(Err(error)) => Err(match tls_cause(&error) {
-                Some(why) => Unsecured::Refused(why),
+                Some(reason) => Unsecured::Refused(reason),
                 None => Unsecured::Ended(error.to_string()),
             }),
             Err(_) => Err(Unsecured::Ended("no response to the TLS handshake".into())),
@@ -226,7 +226,7 @@ fn jaas_of_file(system: &SystemProperties) -> Result<Option<String>, String> {
     let Some(path) = &system.login_config else {
         return Ok(None);
     };
-    let wrong = |why: String| format!("{}: {why}", path.display());
+    let wrong = |reason: String| format!("{}: {reason}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
     let file = JaasFile::parse(&text).map_err(|error| wrong(error.to_string()))?;
     let section = file.section(JAAS_SECTION).map(str::to_owned);
@@ -245,7 +245,7 @@ fn random() -> Result<[u8; 32], String> {
 pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     Some(match error {
-        rustls::Error::InvalidCertificate(why) => certificate_cause(why),
+        rustls::Error::InvalidCertificate(reason) => certificate_cause(reason),
         rustls::Error::AlertReceived(alert) => alert_cause(*alert),
         rustls::Error::InvalidMessage(_) => return None,
         rustls::Error::PeerIncompatible(_) => {
@@ -255,8 +255,8 @@ pub(crate) fn tls_cause(error: &io::Error) -> Option<String> {
     })
 }
 
-fn certificate_cause(why: &CertificateError) -> String {
-    match why {
+fn certificate_cause(reason: &CertificateError) -> String {
+    match reason {
         CertificateError::UnknownIssuer => {
             "its certificate is signed by a CA that is not trusted: add the CA to the truststore in \
              ssl.truststore.location".into()
@@ -321,11 +321,11 @@ mod tests {
 
     #[test]
     fn a_host_name_mismatch_reports_both_names() {
-        let why = CertificateError::NotValidForNameContext {
+        let reason = CertificateError::NotValidForNameContext {
             expected: ClientTls::server_name("k1").expect("it is a name"),
             presented: vec!["DnsName(\"kafka\")".into(), "IpAddress(10.0.0.1)".into()],
         };
-        let told = certificate_cause(&why);
+        let told = certificate_cause(&reason);
         let begins = "its certificate is for kafka, 10.0.0.1 and not for k1: ";
         assert!(told.starts_with(begins), "{told}");
     }

@@ -42,7 +42,7 @@ pub async fn certificates(address: &Address, within: Duration) -> Result<Vec<Cer
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
     match (shown.is_empty(), ended) {
-        (true, why) => Err(format!("TLS handshake failed: {}", why.unwrap_or_default())),
+        (true, reason) => Err(format!("TLS handshake failed: {}", reason.unwrap_or_default())),
         (false, _) => shown
             .iter()
             .map(|der| Ok(Certificate::read(der)?))

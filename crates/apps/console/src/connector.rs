@@ -187,8 +187,8 @@ impl Connector {
         let route = self.route();
         let listener = &route.own.name;
         let Some(mechanism) = self.broker.mechanism_for(listener, user, password) else {
-            let why = format!("listener {listener} no longer has SCRAM or PLAIN enabled");
-            return Err(Error::Config(why));
+            let reason = format!("listener {listener} no longer has SCRAM or PLAIN enabled");
+            return Err(Error::Config(reason));
         };
         let module = if mechanism == PLAIN {
             "plain.PlainLoginModule"

@@ -59,7 +59,7 @@ impl Console {
             return None;
         }
         let started = Console::start_at(listener, config, own, broker, schemas);
-        Some(started.map_err(|why| format!("console.listener={listener}: {why}")))
+        Some(started.map_err(|reason| format!("console.listener={listener}: {reason}")))
     }
 
     fn start_at(

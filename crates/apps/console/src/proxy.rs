@@ -58,9 +58,9 @@ impl Proxies {
     /// browser's, and everything before it is the browser's own text.
     fn resolve(&self, peer: IpAddr, forwarded_for: &str) -> Result<IpAddr, Trouble> {
         if self.is_required && !self.trusts(peer) && !peer.is_loopback() {
-            let why =
+            let reason =
                 format!("Open the console through its proxy: {peer} is not in console.proxies.");
-            return Err(Trouble::new(403, why));
+            return Err(Trouble::new(403, reason));
         }
         let mut client = peer;
         let hops = forwarded_for.rsplit(',').map(str::trim);
@@ -96,7 +96,7 @@ mod tests {
 
     fn browser(proxies: &Proxies, peer: &str, header: &str) -> Result<String, u16> {
         let found = proxies.resolve(peer.parse().expect("an address"), header);
-        found.map(|ip| ip.to_string()).map_err(|why| why.status)
+        found.map(|ip| ip.to_string()).map_err(|error| error.status)
     }
 
     #[test]

@@ -41,11 +41,11 @@ pub struct Api {
 
 impl Api {
     pub fn required(session: &Session) -> Result<Api, Trouble> {
-        let why = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
+        let reason = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
         let source = session
             .schemas
             .as_ref()
-            .ok_or_else(|| Trouble::not_there(why))?;
+            .ok_or_else(|| Trouble::not_there(reason))?;
         let user = source
             .local
             .user(session.config.clone(), session.authorization.clone());
@@ -115,8 +115,8 @@ pub fn url(session: &Session) -> &str {
     session.schemas.as_ref().map_or("", |source| &source.url)
 }
 
-fn trouble((status, why): (u16, String)) -> Trouble {
-    Trouble::new(status, why)
+fn trouble((status, reason): (u16, String)) -> Trouble {
+    Trouble::new(status, reason)
 }
 
 /// Replaces a key or value that names a schema with its JSON. Whatever cannot be decoded keeps its bytes.
@@ -152,6 +152,6 @@ pub async fn encode(
     let message = Some(message).filter(|it| !it.is_empty());
     let payload = schema.encode_as(text, message, Notation::Readable);
     let payload = payload
-        .map_err(|why| Trouble::wrong(format!("The JSON does not match {subject}: {why}")))?;
+        .map_err(|reason| Trouble::wrong(format!("The JSON does not match {subject}: {reason}")))?;
     Ok(wire::join(id, &payload).into())
 }

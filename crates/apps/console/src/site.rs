@@ -160,9 +160,9 @@ impl Site {
         if milena_web::Secret::new(&session.form_token).is(token) {
             Ok(Some(form))
         } else {
-            let why =
+            let reason =
                 "This form belongs to an expired session or to another site. Reload the page.";
-            Err(self.error_page(Some(session), &Trouble::new(403, why)))
+            Err(self.error_page(Some(session), &Trouble::new(403, reason)))
         }
     }
 
@@ -173,8 +173,8 @@ impl Site {
         session: Arc<Session>,
     ) -> Response {
         let Some((page, names)) = pages::find(&request.parts()) else {
-            let why = format!("Page {} was not found.", request.path());
-            return self.error_page(Some(&session), &Trouble::not_there(why));
+            let error = format!("Page {} was not found.", request.path());
+            return self.error_page(Some(&session), &Trouble::not_there(error));
         };
         let query = request.query();
         let notice = query.get("done").and_then(|key| session.take_notice(key));
@@ -203,21 +203,21 @@ impl Site {
             }
             Ok(Shown::Moved(to)) => Response::see_other(&to),
             Ok(Shown::Other(response)) => guarded(response),
-            Err(why) => {
+            Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
-                html(why.status, frame(title).around(&trouble(&why)))
+                html(error.status, frame(title).around(&trouble(&error)))
             }
         }
     }
 
-    fn error_page(&self, session: Option<&Session>, why: &Trouble) -> Response {
+    fn error_page(&self, session: Option<&Session>, error: &Trouble) -> Response {
         let frame = Frame {
             session,
             page: None,
             title: ERROR_TITLE,
             notice: None,
         };
-        html(why.status, frame.around(&trouble(why)))
+        html(error.status, frame.around(&trouble(error)))
     }
 }
 

@@ -9,28 +9,28 @@ use milena_client::Error;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trouble {
     pub status: u16,
-    pub why: String,
+    pub message: String,
 }
 
 impl Trouble {
-    pub fn new(status: u16, why: impl Into<String>) -> Trouble {
-        let why = why.into();
-        Trouble { status, why }
+    pub fn new(status: u16, message: impl Into<String>) -> Trouble {
+        let message = message.into();
+        Trouble { status, message }
     }
 
     /// Invalid input.
-    pub fn wrong(why: impl Into<String>) -> Trouble {
-        Trouble::new(400, why)
+    pub fn wrong(message: impl Into<String>) -> Trouble {
+        Trouble::new(400, message)
     }
 
-    pub fn not_there(why: impl Into<String>) -> Trouble {
-        Trouble::new(404, why)
+    pub fn not_there(message: impl Into<String>) -> Trouble {
+        Trouble::new(404, message)
     }
 }
 
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.why)
+        f.write_str(&self.message)
     }
 }
 

@@ -57,7 +57,7 @@ impl Resolver {
 
     /// Returns the body of a successful response. An error has the HTTP status, which is 502 if there was no response.
     pub async fn get(&self, target: String) -> Result<Json, (u16, String)> {
-        let (status, body) = (self.get)(target).await.map_err(|why| (502, why))?;
+        let (status, body) = (self.get)(target).await.map_err(|reason| (502, reason))?;
         let json = Json::parse(&body).ok();
         match json.as_ref().and_then(|it| it.text("message")) {
             Some(message) if status != 200 => Err((status, message.into())),
@@ -134,8 +134,8 @@ impl Resolver {
         };
         let (result, bytes) = match loaded.await {
             Ok((schema, bytes)) => (Ok(Arc::new(schema)), bytes),
-            Err((500.., why)) => return Err(why),
-            Err((_, why)) => (Err(why), 0),
+            Err((500.., reason)) => return Err(reason),
+            Err((_, reason)) => (Err(reason), 0),
         };
         if self.cached.len() >= CACHED_MAX || self.cached_bytes >= CACHED_BYTES_MAX {
             (self.cached, self.cached_bytes) = (BTreeMap::new(), 0);

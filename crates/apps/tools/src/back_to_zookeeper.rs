@@ -44,8 +44,8 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let image = metadata_to_write(&ensemble, &request.metadata_dir, &config)?;
     refuse_strays(&ensemble)?;
     let mut cluster = find(start)?;
-    cluster.tell_last(&request, image.as_ref(), &|why| {
-        out(format_args!("Waiting: {why}\n"))
+    cluster.tell_last(&request, image.as_ref(), &|reason| {
+        out(format_args!("Waiting: {reason}\n"))
     })?;
     give_back(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;
     let left = cluster.note_returned(node.0, parsed.has("last"))?;

@@ -249,14 +249,14 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
             say::err("Unable to write to standard out, closing consumer.\n");
             0
         }
-        Ended::Failed(why) => {
+        Ended::Failed(reason) => {
             let what = "Error processing message, terminating consumer process: ";
             say::log("ERROR", what, LOGGER);
-            say::err(format_args!("{why}\n"));
+            say::err(format_args!("{reason}\n"));
             0
         }
-        Ended::Unreadable(why) => {
-            unreadable = Some(why);
+        Ended::Unreadable(reason) => {
+            unreadable = Some(reason);
             1
         }
     };
@@ -264,9 +264,9 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
         say::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
     }
     say::err(format_args!("Processed a total of {count} messages\n"));
-    if let Some(why) = unreadable {
+    if let Some(reason) = unreadable {
         say::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-        say::err(format_args!("{why}\n"));
+        say::err(format_args!("{reason}\n"));
     }
     status
 }
@@ -315,13 +315,13 @@ fn print(
         *count += 1;
         match formatter.write(&delivery.record, &mut text) {
             Ok(()) => said.push((delivery, plan.what)),
-            Err(why) if plan.rejects_errors => {
-                let what = format_args!("Error processing message, rejecting this message: {why}");
+            Err(reason) if plan.rejects_errors => {
+                let what = format_args!("Error processing message, rejecting this message: {reason}");
                 say::log("ERROR", what, LOGGER);
                 said.push((delivery, Acknowledge::Reject));
             }
-            Err(why) => {
-                unreadable = Some(why);
+            Err(reason) => {
+                unreadable = Some(reason);
                 break;
             }
         }
@@ -330,5 +330,5 @@ fn print(
     for (delivery, what) in said {
         consumer.acknowledge(delivery, what);
     }
-    unreadable.map_or(Ok(()), |why| Err(Ended::Unreadable(why)))
+    unreadable.map_or(Ok(()), |reason| Err(Ended::Unreadable(reason)))
 }

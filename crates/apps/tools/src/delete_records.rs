@@ -171,8 +171,8 @@ async fn try_delete(
         let leader = partitions.and_then(|partitions| partitions.get(&partition_index));
         match leader.filter(|leader| leader.node >= 0) {
             None => {
-                let why = format!("{topic}-{partition_index} does not exist or has no leader");
-                later = Some(Error::NotKnown(why));
+                let reason = format!("{topic}-{partition_index} does not exist or has no leader");
+                later = Some(Error::NotKnown(reason));
             }
             Some(leader) => {
                 let topics = by_leader.entry(leader.node).or_default();

@@ -244,7 +244,7 @@ fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {
             match result.error_code {
                 0 => elected.push(partition),
                 code if code == not_needed => valid.push(partition),
-                _ => failed.push((partition, why(result))),
+                _ => failed.push((partition, error_text(result))),
             }
         }
     }
@@ -263,22 +263,22 @@ fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {
     if failed.is_empty() {
         return Ok(0);
     }
-    for (partition, why) in &failed {
+    for (partition, reason) in &failed {
         out(format_args!(
-            "Error completing leader election ({name}) for partition: {partition}: {why}\n"
+            "Error completing leader election ({name}) for partition: {partition}: {reason}\n"
         ));
     }
     let text = format!("{} replica(s) could not be elected", failed.len());
     let suppressed = failed
         .iter()
-        .map(|(_, why)| format!("\n\tSuppressed: {why}"));
+        .map(|(_, reason)| format!("\n\tSuppressed: {reason}"));
     Err(Stop::Message(format!(
         "{text}\n{FAILED}: {text}{}",
         suppressed.collect::<String>()
     )))
 }
 
-fn why(result: &PartitionResult) -> String {
+fn error_text(result: &PartitionResult) -> String {
     let code = ErrorCode::from_code(result.error_code).unwrap_or(ErrorCode::UnknownServerError);
     match &result.error_message {
         Some(text) => format!("{}: {text}", exception(code)),

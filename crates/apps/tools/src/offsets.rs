@@ -34,7 +34,7 @@ fn version_min(time: i64) -> i16 {
 /// client's timeout.
 pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Result<(), Error> {
     let known = client.topic(topic).map(|topic| &topic.partitions);
-    let why = match known.filter(|partitions| !partitions.is_empty()) {
+    let reason = match known.filter(|partitions| !partitions.is_empty()) {
         None => format!("The topic {topic} does not exist"),
         Some(partitions) if partitions.contains_key(partition) => return Ok(()),
         Some(partitions) => format!(
@@ -43,7 +43,7 @@ pub fn check_exists(client: &Client, (topic, partition): &TopicPartition) -> Res
         ),
     };
     let code = ErrorCode::UnknownTopicOrPartition;
-    Err(Error::refused(code, Some(&why)))
+    Err(Error::refused(code, Some(&reason)))
 }
 
 /// Queries the leaders. Retriable errors are retried until the client's timeout.

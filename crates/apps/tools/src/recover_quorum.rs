@@ -199,7 +199,7 @@ fn on_broker(config: &NodeConfig, topic: Option<&str>) -> Result<i32, Stop> {
 fn read_list(path: &str) -> Result<LogList, String> {
     let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
     let list = text.and_then(|text| text.parse());
-    list.map_err(|why| format!("Cannot read the list of logs {path}: {why}."))
+    list.map_err(|reason| format!("Cannot read the list of logs {path}: {reason}."))
 }
 
 fn report(config: &NodeConfig, recovered: &Recovered, is_read_only: bool) {

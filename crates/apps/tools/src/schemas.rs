@@ -89,7 +89,7 @@ pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Res
             .await
     {
         let (topic, partition, offset) = (&record.topic, record.partition, record.offset);
-        let failed = |why| format!("Cannot decode offset {offset} of {topic}-{partition}: {why}");
+        let failed = |reason| format!("Cannot decode offset {offset} of {topic}-{partition}: {reason}");
         record.value = Some(json.map_err(failed)?.into());
     }
     Ok(())
@@ -142,10 +142,10 @@ impl Encoder {
             let subject = get("subject").unwrap_or_else(|| format!("{topic}-{part}"));
             let version = get("version").unwrap_or_else(|| "latest".into());
             let found = resolver.version(&subject, &version).await;
-            let (id, schema) = found.map_err(|(status, why)| {
+            let (id, schema) = found.map_err(|(status, reason)| {
                 (
                     status,
-                    format!("Cannot load the schema of {subject}: {why}"),
+                    format!("Cannot load the schema of {subject}: {reason}"),
                 )
             })?;
             let message = get("message");
@@ -171,14 +171,14 @@ impl Encoder {
         if let (Some(part), Some(json)) = (&self.key, &record.key) {
             record.key = Some(
                 part.encode(json)
-                    .map_err(|why| format!("Invalid key: {why}"))?,
+                    .map_err(|reason| format!("Invalid key: {reason}"))?,
             );
         }
         if let Some(json) = &record.value {
             record.value = Some(
                 self.value
                     .encode(json)
-                    .map_err(|why| format!("Invalid value: {why}"))?,
+                    .map_err(|reason| format!("Invalid value: {reason}"))?,
             );
         }
         Ok(record)

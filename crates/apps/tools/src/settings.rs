@@ -11,7 +11,7 @@ const FILES_MAX: usize = 100;
 
 /// Reads a properties file without invoking its config providers. [`resolve`] does that once all overrides are applied.
 pub fn read(path: &Path) -> Result<Properties, String> {
-    let wrong = |why: String| format!("{}: {why}", path.display());
+    let wrong = |reason: String| format!("{}: {reason}", path.display());
     let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
     Properties::parse(&bytes).map_err(|error| wrong(error.to_string()))
 }
@@ -20,7 +20,7 @@ pub fn read(path: &Path) -> Result<Properties, String> {
 pub fn load(path: &Path) -> Result<Properties, String> {
     let mut properties = read(path)?;
     let resolved = resolve(&mut properties);
-    resolved.map_err(|why| format!("{}: {why}", path.display()))?;
+    resolved.map_err(|reason| format!("{}: {reason}", path.display()))?;
     Ok(properties)
 }
 

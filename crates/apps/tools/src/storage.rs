@@ -308,7 +308,7 @@ fn look(directories: &[PathBuf]) -> (String, bool) {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Option<MetaProperties>, String> {
-    let wrong = |why: String| format!("Error loading {}: {why}", path.display());
+    let wrong = |reason: String| format!("Error loading {}: {reason}", path.display());
     match std::fs::read_to_string(path) {
         Ok(text) => {
             let meta = MetaProperties::parse(&text);

@@ -132,8 +132,8 @@ fn shown(names: &[Str]) -> String {
     format!("[{}]", names.join(", "))
 }
 
-fn failed(why: impl std::fmt::Display) -> Stop {
-    Stop::Message(format!("ERROR: {why}"))
+fn failed(reason: impl std::fmt::Display) -> Stop {
+    Stop::Message(format!("ERROR: {reason}"))
 }
 
 fn refused(error: Error) -> Stop {

@@ -131,7 +131,7 @@ fn command_lines() {
 #[test]
 fn offset_resets() {
     let told =
-        |result: Result<String, String>| result.unwrap_or_else(|why| format!("refused: {why}"));
+        |result: Result<String, String>| result.unwrap_or_else(|reason| format!("refused: {reason}"));
     let plans = |text: &str, single: Option<&str>| {
         reset_offsets::csv::parse(&text.replace("\\n", "\n"), single)
     };
@@ -201,7 +201,7 @@ fn lines_become_records() {
                     reader = Some(made);
                     String::new()
                 }
-                Err(why) => why,
+                Err(reason) => reason,
             };
         }
         let reader = reader.as_mut().expect("a reader is set up first");
@@ -213,7 +213,7 @@ fn lines_become_records() {
                     record.key, record.value
                 )
             }
-            Err(why) => why,
+            Err(reason) => reason,
         }
     });
 }
@@ -227,12 +227,12 @@ fn config_pairs() {
         if kind == "scram" {
             return match configs::pairs::credential("SCRAM-SHA-256", text) {
                 Ok((iterations, password)) => format!("{iterations} iterations of {password:?}"),
-                Err(why) => why,
+                Err(reason) => reason,
             };
         }
         let pairs = match configs::pairs::pairs(text) {
             Ok(pairs) => pairs,
-            Err(why) => return why,
+            Err(reason) => return reason,
         };
         if kind == "add" {
             let pairs = pairs
@@ -247,7 +247,7 @@ fn config_pairs() {
         let added = pairs.into_iter().collect();
         let say = |name: &str| match configs::check_client_keys(&named(name), &added, &[]) {
             Ok(()) => "taken".to_string(),
-            Err(why) => why,
+            Err(reason) => reason,
         };
         format!("by name: {}\nby default: {}", say("x"), say(""))
     });
@@ -401,17 +401,17 @@ fn partitions_and_offsets() {
     check("partitions.txt", |line| {
         let (what, rest) = line.split_once(' ').unwrap();
         match what {
-            "time" => get_offsets::time(rest).map_or_else(|why| why, |time| time.to_string()),
+            "time" => get_offsets::time(rest).map_or_else(|reason| reason, |time| time.to_string()),
             "delete" => match delete_records::parse(rest) {
                 Ok(offsets) => format!("{offsets:?}"),
-                Err(why) => why,
+                Err(reason) => reason,
             },
             _ => {
                 let args: Vec<String> = words(rest);
                 let selection = get_offsets::SPEC.parse(&args).unwrap();
                 let selection = match get_offsets::PartitionSelection::of(&selection) {
                     Ok(selection) => selection,
-                    Err(why) => return why,
+                    Err(reason) => return reason,
                 };
                 let all = ["alpha", "delta"].map(|t| (0..6).map(move |p| (t, p)));
                 let taken = all
@@ -505,7 +505,7 @@ fn quorum_report(kind: &str, more: &[String]) -> String {
         "status" => metadata_quorum::report::status("cluster", &quorum()),
         _ => metadata_quorum::report::replication(&quorum(), now),
     };
-    text.unwrap_or_else(|why| why).replace('\t', "→")
+    text.unwrap_or_else(|reason| reason).replace('\t', "→")
 }
 
 fn api_versions() -> ApiVersionsResponse {
@@ -533,7 +533,7 @@ fn update(words: &[String]) -> String {
     args.extend_from_slice(words);
     let parsed = features::TOOL.parse(&args).unwrap();
     match features::update::Update::of(parsed.command, &parsed) {
-        Err(why) => why,
+        Err(reason) => reason,
         Ok(update) => {
             let lines = update
                 .levels

@@ -89,7 +89,7 @@ impl Input {
         }
         let length = (&self.buffer[8..]).get_u32() as usize;
         let bytes = self.take(LOG_OVERHEAD_BYTES + length).await?;
-        let mut checked = check_replicated(bytes).map_err(|why| Error::corrupt(&self.key, why))?;
+        let mut checked = check_replicated(bytes).map_err(|error| Error::corrupt(&self.key, error))?;
         let batch = checked.pop();
         batch
             .map(Some)
@@ -141,10 +141,10 @@ pub async fn read_metadata(storage: &RemoteStorage, key: &str) -> Result<Image, 
         let length = input.buffer.get_u32() as usize;
         // The image retains parts of the record, and must not retain the whole buffer.
         let bytes = Bytes::copy_from_slice(&input.take(length).await?);
-        let record = MetadataRecord::decode(&bytes).map_err(|why| Error::corrupt(key, why))?;
+        let record = MetadataRecord::decode(&bytes).map_err(|error| Error::corrupt(key, error))?;
         image
             .replay(&record)
-            .map_err(|why| Error::corrupt(key, why))?;
+            .map_err(|error| Error::corrupt(key, error))?;
     }
     Ok(image)
 }

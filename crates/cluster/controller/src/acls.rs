@@ -273,7 +273,7 @@ fn check_host(host: &str, version: MetadataVersion) -> Result<(), Refusal> {
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
     }
     let parsed = AddressRange::parse(host).map(drop);
-    parsed.map_err(|why| invalid(format!("Invalid CIDR notation '{host}': {why}")))
+    parsed.map_err(|reason| invalid(format!("Invalid CIDR notation '{host}': {reason}")))
 }
 
 /// The results if the whole request is rejected.

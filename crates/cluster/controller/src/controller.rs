@@ -152,8 +152,8 @@ impl Controller {
 
     /// Sets the reason, if any, why the quorum cannot raise `kraft.version`. The owner calls this before
     /// UpdateFeatures.
-    pub fn set_static_because(&mut self, why: Option<String>) {
-        self.static_because = why;
+    pub fn set_static_because(&mut self, reason: Option<String>) {
+        self.static_because = reason;
     }
 
     /// Sets the ids of the quorum's latest voter set. The owner calls this before UnregisterController.

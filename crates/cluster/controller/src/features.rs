@@ -100,8 +100,8 @@ impl Controller {
     ) -> Result<(), Refusal> {
         let name = update.feature.as_str();
         let (level, upgrade_type) = (update.max_version_level, update.upgrade_type);
-        let invalid = |why: &str| {
-            let text = format!("Invalid update version {level} for feature {name}. {why}");
+        let invalid = |reason: &str| {
+            let text = format!("Invalid update version {level} for feature {name}. {reason}");
             Refusal::new(ErrorCode::InvalidUpdateVersion, text)
         };
         if !(UPGRADE..=UNSAFE_DOWNGRADE).contains(&upgrade_type) {
@@ -131,7 +131,7 @@ impl Controller {
         match name {
             METADATA_VERSION => self.check_metadata_version(level, upgrade_type)?,
             KRAFT_VERSION => return self.update_kraft_version(update, &invalid, records),
-            _ => check_dependencies(name, level, proposed).map_err(|why| invalid(&why))?,
+            _ => check_dependencies(name, level, proposed).map_err(|reason| invalid(&reason))?,
         }
         let record = FeatureLevelRecord {
             name: update.feature.clone(),
@@ -192,7 +192,7 @@ impl Controller {
         if new >= current || !MetadataVersion::metadata_changed_between(current, new) {
             return Ok(());
         }
-        let why = match upgrade_type {
+        let reason = match upgrade_type {
             UNSAFE_DOWNGRADE => "Unsafe metadata downgrade is not supported in this version.",
             _ => {
                 "Refusing to perform the requested downgrade because it might delete metadata \
@@ -200,7 +200,7 @@ impl Controller {
             }
         };
         refuse(format!(
-            "Unsupported metadata.version downgrade from {} to {level}. {why}",
+            "Unsupported metadata.version downgrade from {} to {level}. {reason}",
             current.level()
         ))
     }
@@ -221,9 +221,9 @@ impl Controller {
             return Ok(());
         }
         if level != self.kraft_version
-            && let Some(why) = &self.static_because
+            && let Some(reason) = &self.static_because
         {
-            return Err(invalid(why));
+            return Err(invalid(reason));
         }
         records.push(NoOpRecord::default(), 0);
         Ok(())

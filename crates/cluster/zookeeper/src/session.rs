@@ -237,8 +237,8 @@ impl Session {
         }
     }
 
-    fn give_up(&mut self, why: &str, now: Instant) {
-        self.out.push_back(Action::Close(why.to_owned()));
+    fn give_up(&mut self, reason: &str, now: Instant) {
+        self.out.push_back(Action::Close(reason.to_owned()));
         self.ended(now);
     }
 
@@ -252,7 +252,7 @@ impl Session {
             let frame = match next_frame(&mut self.input, FRAME_BYTES_MAX) {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(why) => return self.give_up(why.0, now),
+                Err(reason) => return self.give_up(reason.0, now),
             };
             self.last_heard = now;
             let read = match self.state {
@@ -260,8 +260,8 @@ impl Session {
                 State::Proving { .. } => self.be_challenged(&frame),
                 _ => self.be_greeted(&frame, now),
             };
-            if let Err(why) = read {
-                return self.give_up(why.0, now);
+            if let Err(reason) = read {
+                return self.give_up(reason.0, now);
             }
         }
     }

@@ -125,40 +125,40 @@ pub(crate) fn check_room(
 ) -> Result<(), Refusal> {
     let full = members >= usize::try_from(max).unwrap_or(0);
     if full && !is_known {
-        let why = format!("The {kind} group has its maximum of {max} members.");
-        refuse(ErrorCode::GroupMaxSizeReached, why)
+        let reason = format!("The {kind} group has its maximum of {max} members.");
+        refuse(ErrorCode::GroupMaxSizeReached, reason)
     } else {
         Ok(())
     }
 }
 
 pub(crate) fn unknown_member<T>(member_id: &str, group_id: &str) -> Result<T, Refusal> {
-    let why = format!("Member {member_id} is not a member of group {group_id}.");
-    refuse(ErrorCode::UnknownMemberId, why)
+    let reason = format!("Member {member_id} is not a member of group {group_id}.");
+    refuse(ErrorCode::UnknownMemberId, reason)
 }
 
 /// `has`: the resources that the member must give up.
 pub(crate) fn wrong_epoch<T>(epoch: i32, known: i32, has: &str) -> Result<T, Refusal> {
-    let why = format!(
+    let reason = format!(
         "Member epoch {epoch} is not the known one, {known}; the member must give up its {has} and rejoin."
     );
-    refuse(ErrorCode::FencedMemberEpoch, why)
+    refuse(ErrorCode::FencedMemberEpoch, reason)
 }
 
 /// The instance id is unknown or belongs to another member.
 pub(crate) fn wrong_instance<T>(instance_id: &str, owner: Option<&Str>) -> Result<T, Refusal> {
     let Some(owner) = owner else {
-        let why = format!("Instance id {instance_id} is unknown.");
-        return refuse(ErrorCode::UnknownMemberId, why);
+        let reason = format!("Instance id {instance_id} is unknown.");
+        return refuse(ErrorCode::UnknownMemberId, reason);
     };
-    let why = format!("Instance id {instance_id} now belongs to member {owner}.");
-    refuse(ErrorCode::FencedInstanceId, why)
+    let reason = format!("Instance id {instance_id} now belongs to member {owner}.");
+    refuse(ErrorCode::FencedInstanceId, reason)
 }
 
 /// The member that has the instance id has not left.
 pub(crate) fn instance_in_use<T>(instance_id: &str, owner: &Str) -> Result<T, Refusal> {
-    let why = format!("Instance id {instance_id} is in use by member {owner}.");
-    refuse(ErrorCode::UnreleasedInstanceId, why)
+    let reason = format!("Instance id {instance_id} is in use by member {owner}.");
+    refuse(ErrorCode::UnreleasedInstanceId, reason)
 }
 
 impl From<ErrorCode> for Refusal {

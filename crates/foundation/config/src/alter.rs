@@ -395,7 +395,7 @@ fn check_broker_record(
 pub fn check_topic_name(name: &str) -> Result<(), Refused> {
     const LENGTH_MAX: usize = 249;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    let why = match name {
+    let reason = match name {
         "" => return Err(Refused::request("Default topic resources are not allowed.")),
         "." | ".." => format!("'{name}' is not allowed"),
         _ if name.encode_utf16().count() > LENGTH_MAX => {
@@ -407,7 +407,7 @@ pub fn check_topic_name(name: &str) -> Result<(), Refused> {
         ),
         _ => return Ok(()),
     };
-    let message = format!("Topic name is invalid: {why}");
+    let message = format!("Topic name is invalid: {reason}");
     Err(Refused {
         code: ErrorCode::InvalidTopicException,
         message,

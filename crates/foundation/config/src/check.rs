@@ -112,7 +112,7 @@ impl Allowed {
 
     /// Checks a typed value.
     pub(crate) fn check(&self, name: &str, value: &Value) -> Result<(), Invalid> {
-        let refuse = |why: String| Err(Invalid::value(name, &value.to_text(), &why));
+        let refuse = |reason: String| Err(Invalid::value(name, &value.to_text(), &reason));
         match (&self.rule, value) {
             (Rule::Range { min, max }, _) => check_range(name, value, *min, *max),
             (Rule::GzipLevel, Value::Int(level)) if !(matches!(level, 1..=9 | -1)) => {
@@ -183,7 +183,7 @@ fn check_range(
         return Ok(());
     };
     let bound = |text: &str| text.parse::<f64>().unwrap_or(f64::NAN);
-    let refuse = |why: String| Err(Invalid::value(name, &value.to_text(), &why));
+    let refuse = |reason: String| Err(Invalid::value(name, &value.to_text(), &reason));
     match (min, max) {
         (Some(min), _) if number < bound(min) => refuse(format!("Value must be at least {min}")),
         (_, Some(max)) if number > bound(max) => {
@@ -216,8 +216,8 @@ fn check_list(name: &str, items: &[String], empty: bool, of: &[&str]) -> Result<
             )));
         }
         if !of.is_empty() && !of.contains(&item.as_str()) {
-            let why = format!("String must be one of: {}", of.join(", "));
-            return Err(Invalid::value(name, item, &why));
+            let reason = format!("String must be one of: {}", of.join(", "));
+            return Err(Invalid::value(name, item, &reason));
         }
     }
     Ok(())
@@ -232,11 +232,11 @@ fn check_throttled(name: &str, items: &[String]) -> Result<(), Invalid> {
     if items.iter().all(pair) || items.concat() == "*" {
         return Ok(());
     }
-    let why = format!(
+    let reason = format!(
         "{name} must be the literal '*' or a list of replicas in the following format: \
          [partitionId]:[brokerId],[partitionId]:[brokerId],..."
     );
-    Err(Invalid::value(name, &java::list_text(items), &why))
+    Err(Invalid::value(name, &java::list_text(items), &reason))
 }
 
 fn check_offset_reset(name: &str, text: &str) -> Result<(), Invalid> {
@@ -244,11 +244,11 @@ fn check_offset_reset(name: &str, text: &str) -> Result<(), Invalid> {
     if text == "latest" || text == "earliest" || duration.is_some_and(is_duration) {
         return Ok(());
     }
-    let why = format!(
+    let reason = format!(
         "Invalid value `{text}` for configuration {name}. The value must be either 'earliest', \
          'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
     );
-    Err(Invalid::value(name, text, &why))
+    Err(Invalid::value(name, text, &reason))
 }
 
 /// Whether the text is an ISO 8601 duration that is not negative and has no unit longer than days.

@@ -168,9 +168,9 @@ impl Layers {
     fn check_steps(&self, new: &NodeConfig) -> Result<(), Refused> {
         for key in THREAD_POOLS {
             let (old, new) = (self.current.int(key), new.int(key));
-            let refuse = |why: String| {
+            let refuse = |reason: String| {
                 Err(Refused::request(format!(
-                    "Dynamic thread count update validation failed for {key}={new}: {why}"
+                    "Dynamic thread count update validation failed for {key}={new}: {reason}"
                 )))
             };
             if new < old / 2 {
@@ -231,7 +231,7 @@ fn usable(
     let mut usable = ConfigValues::new();
     for (name, value) in configs {
         let single = ConfigValues::from([(name.clone(), value.clone())]);
-        let why = if is_read_only(layers, name) {
+        let reason = if is_read_only(layers, name) {
             Some("it is not a dynamic config".to_owned())
         } else if !one_broker && is_per_broker(name) {
             Some("it must be set per broker".to_owned())
@@ -239,14 +239,14 @@ fn usable(
             check_types(&single).err().map(|refused| refused.message)
         };
         // The value is still described, because `kafka-configs` deletes only what it can see.
-        if why.is_none() && layers.fixed.reads_only_at_startup(name) {
+        if reason.is_none() && layers.fixed.reads_only_at_startup(name) {
             warnings.push(Warning(format!(
                 "dynamic config {name} has no effect: set it in the properties file, and delete it with kafka-configs"
             )));
         }
-        match why {
+        match reason {
             None => drop(usable.insert(name.clone(), value.clone())),
-            Some(why) => warnings.push(Warning(format!("dynamic config {name} ignored: {why}"))),
+            Some(reason) => warnings.push(Warning(format!("dynamic config {name} ignored: {reason}"))),
         }
     }
     usable

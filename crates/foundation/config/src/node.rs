@@ -272,15 +272,15 @@ impl NodeConfig {
                 .into());
         };
         if self.is_set("security.inter.broker.protocol") {
-            let why = "set either this or security.inter.broker.protocol, not both";
-            return Err(self.problem(NAME, why.into()));
+            let reason = "set either this or security.inter.broker.protocol, not both";
+            return Err(self.problem(NAME, reason.into()));
         }
         let name = name.to_uppercase();
         if !self.protocols.contains_key(&name) {
             let known: Vec<&str> = self.protocols.keys().map(String::as_str).collect();
             let known = known.join(", ");
-            let why = format!("not in listener.security.protocol.map, which has {known}");
-            return Err(self.problem(NAME, why));
+            let reason = format!("not in listener.security.protocol.map, which has {known}");
+            return Err(self.problem(NAME, reason));
         }
         Ok(name)
     }

@@ -406,7 +406,7 @@ fn retentions(new: &TopicSettings, unit: &str) -> (i64, i64) {
 
 fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
     let (all, local) = retentions(new, unit);
-    let why = match local {
+    let reason = match local {
         _ if all == -1 || local == -2 => return Ok(()),
         -1 => format!("Value must not be -1 as retention.{unit} value is set as {all}."),
         _ if local > all => {
@@ -414,7 +414,7 @@ fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), Refused>
         }
         _ => return Ok(()),
     };
-    Err(Invalid::value(&format!("local.retention.{unit}"), &local.to_string(), &why).into())
+    Err(Invalid::value(&format!("local.retention.{unit}"), &local.to_string(), &reason).into())
 }
 
 fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
@@ -428,9 +428,9 @@ fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
     if lag <= 0 || effective < 0 || lag <= effective {
         return Ok(());
     }
-    let why =
+    let reason =
         format!("Value must not exceed local.retention.{unit} (effective value: {effective})");
-    Err(Invalid::value(&format!("remote.copy.lag.{unit}"), &lag.to_string(), &why).into())
+    Err(Invalid::value(&format!("remote.copy.lag.{unit}"), &lag.to_string(), &reason).into())
 }
 
 fn check_copy_disabled(new: &TopicSettings, unit: &str) -> Result<(), Refused> {

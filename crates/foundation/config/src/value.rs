@@ -90,9 +90,9 @@ pub struct Invalid(pub String);
 
 impl Invalid {
     /// `Invalid value … for configuration …: …`.
-    pub(crate) fn value(name: &str, value: &str, why: &str) -> Invalid {
+    pub(crate) fn value(name: &str, value: &str, reason: &str) -> Invalid {
         Invalid(format!(
-            "Invalid value {value} for configuration {name}: {why}"
+            "Invalid value {value} for configuration {name}: {reason}"
         ))
     }
 }

@@ -94,13 +94,13 @@ impl ZooKeeperGuard {
 
 /// The errors for unsupported settings in a file.
 pub fn refused(properties: &Properties) -> Vec<Problem> {
-    let problems = REFUSED.iter().filter_map(|(key, why)| {
+    let problems = REFUSED.iter().filter_map(|(key, reason)| {
         let value = properties.get(key)?;
         let is_enabled = value.trim().eq_ignore_ascii_case("true");
         is_enabled.then(|| Problem {
             key: (*key).to_owned(),
             value: Some(value.to_owned()),
-            message: (*why).to_owned(),
+            message: (*reason).to_owned(),
         })
     });
     problems.collect()

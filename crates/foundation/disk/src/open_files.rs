@@ -146,7 +146,7 @@ struct State {
 impl State {
     fn check(&self) -> io::Result<()> {
         match &self.failure {
-            Some(why) => Err(io::Error::other(format!("an earlier sync failed: {why}"))),
+            Some(reason) => Err(io::Error::other(format!("an earlier sync failed: {reason}"))),
             None => Ok(()),
         }
     }

@@ -31,8 +31,8 @@ enum Event {
 pub fn start(nodes: u16, options: &Options, overrides: &[String]) -> ExitCode {
     match milena_client::run(run(nodes, options, overrides)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            milena_tools::err(format_args!("milena: {}\n", super::with_port_hint(why)));
+        Err(reason) => {
+            milena_tools::err(format_args!("milena: {}\n", super::with_port_hint(reason)));
             ExitCode::FAILURE
         }
     }

@@ -25,8 +25,8 @@ pub fn start(args: &[OsString]) -> ExitCode {
     }
     match attach(args) {
         Ok(properties) => crate::server::start(vec![properties]),
-        Err(why) => {
-            milena_tools::err(format_args!("milena {COMMAND}: {why}\n"));
+        Err(reason) => {
+            milena_tools::err(format_args!("milena {COMMAND}: {reason}\n"));
             ExitCode::FAILURE
         }
     }

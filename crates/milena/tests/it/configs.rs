@@ -271,9 +271,9 @@ fn a_key_is_set_once_and_to_a_value() {
             };
             let response = wire.call(&request, 1);
             let one = &response.responses[0];
-            let why = one.error_message.as_deref().unwrap_or_default();
+            let message = one.error_message.as_deref().unwrap_or_default();
             assert_eq!(
-                (one.error_code, why.strip_suffix(key).unwrap_or(why)),
+                (one.error_code, message.strip_suffix(key).unwrap_or(message)),
                 (invalid, said)
             );
             let config = |(_, value): &(i8, Option<&str>)| alter_configs_request::AlterableConfig {

@@ -182,8 +182,8 @@ fn what_several_nodes_refuse() {
         code(refused.error_code),
         ErrorCode::InvalidReplicationFactor
     );
-    let why = "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered or some brokers have all their log directories cordoned.";
-    assert_eq!(refused.error_message.as_deref(), Some(why));
+    let expected = "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because only 2 broker(s) are registered or some brokers have all their log directories cordoned.";
+    assert_eq!(refused.error_message.as_deref(), Some(expected));
     // An unknown level, a downgrade without permission, and then a downgrade and an upgrade.
     let wrong = ErrorCode::InvalidUpdateVersion;
     assert_eq!(set_feature(&mut wire, "group.version", 9, 1), wrong);

@@ -47,7 +47,7 @@ pub fn doctor(args: &[&str]) -> (Vec<Finding>, i32) {
         .output()
         .unwrap();
     let json: serde_json::Value =
-        serde_json::from_slice(&output.stdout).unwrap_or_else(|why| panic!("{why}: {output:?}"));
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"));
     let findings = json["findings"]
         .as_array()
         .unwrap()

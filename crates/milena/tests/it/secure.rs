@@ -71,12 +71,12 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
     assert_eq!(status, 1, "anonymous clients are rejected");
     assert!(said.contains("uses TLS"), "{said}");
     let text = fs::read_to_string(&file).expect("it is there");
-    let refuses = |text: &str, why: &str| {
+    let refuses = |text: &str, expected: &str| {
         let file = home.path().join("refused.properties");
         fs::write(&file, text).expect("written");
         let file = file.display().to_string();
         let (status, _, said) = by(&file, "kafka-topics", &["--list"]);
-        assert!(status == 1 && said.contains(why), "{said}");
+        assert!(status == 1 && said.contains(expected), "{said}");
     };
     let (before, _) = text.split_once("password=\"").expect("it has a password");
     let (_, after) = text.split_once("\";").expect("it ends");

@@ -250,15 +250,15 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
         ("/no/such/file", "/no/such/file"),
         (&*other_name, "ssl.allow.dn.changes"),
     ] {
-        let (code, why) = wire.alter_config(BROKER, "1", KEYSTORE, Some(store));
+        let (code, reason) = wire.alter_config(BROKER, "1", KEYSTORE, Some(store));
         assert_eq!(code, ErrorCode::InvalidRequest.code());
-        assert!(why.expect("a reason").contains(word));
+        assert!(reason.expect("a reason").contains(word));
     }
     assert_eq!(shown(), first, "the earlier one stays");
 
     let second = authority.sign(&file("second.pem"), "node1");
-    let (code, why) = wire.alter_config(BROKER, "1", KEYSTORE, Some(&second));
-    assert_eq!(code, 0, "{why:?}");
+    let (code, reason) = wire.alter_config(BROKER, "1", KEYSTORE, Some(&second));
+    assert_eq!(code, 0, "{reason:?}");
     home.within(TIMEOUT, "a certificate by its key", || shown() != first);
     let by_key = shown();
 

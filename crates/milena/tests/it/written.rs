@@ -170,8 +170,8 @@ fn a_group_assigns_as_often_as_the_broker_allows() {
     let invalid = ErrorCode::InvalidConfig.code();
     for (value, code) in [("499", invalid), ("500", 0), ("2000", 0), ("2001", invalid)] {
         let key = "consumer.assignment.interval.ms";
-        let (error_code, why) = wire.alter_config(GROUP, "g", key, Some(value));
-        assert_eq!(error_code, code, "{value}: {why:?}");
+        let (error_code, reason) = wire.alter_config(GROUP, "g", key, Some(value));
+        assert_eq!(error_code, code, "{value}: {reason:?}");
     }
 }
 

@@ -277,11 +277,11 @@ impl Session {
         if !matches!(stage, Stage::Looking) {
             return AuthResult::Illegal; // another request has ended the login
         }
-        if let Ok(Step::Refusing(_, why)) = &step {
+        if let Ok(Step::Refusing(_, reason)) = &step {
             let (logins, mechanism) = (&login.logins, &state.mechanism);
             logins
                 .failures
-                .say(state.peer, &logins.listener, mechanism, why, now.mono);
+                .say(state.peer, &logins.listener, mechanism, reason, now.mono);
         }
         let done = match step {
             Ok(Step::Send(response) | Step::Refusing(response, _)) => {
@@ -341,7 +341,7 @@ impl Login {
 
     fn takes(&self, api: ApiKey, now: Instant) -> bool {
         let mut state = self.state();
-        let why = match &state.stage {
+        let reason = match &state.stage {
             Stage::Outside if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
                 return true;
             }
@@ -363,7 +363,7 @@ impl Login {
         let logins = &self.logins;
         logins
             .failures
-            .say(state.peer, &logins.listener, &state.mechanism, &why, now);
+            .say(state.peer, &logins.listener, &state.mechanism, &reason, now);
         false
     }
 
@@ -376,13 +376,13 @@ impl Login {
         };
         let Some(exchange) = self.logins.begin(mechanism) else {
             state.stage = Stage::Refused;
-            let (logins, why) = (
+            let (logins, reason) = (
                 &self.logins,
                 "the mechanism is not in sasl.enabled.mechanisms",
             );
             logins
                 .failures
-                .say(state.peer, &logins.listener, mechanism, why, now);
+                .say(state.peer, &logins.listener, mechanism, reason, now);
             return Handshake::Unsupported;
         };
         let exchange = if again && state.mechanism != mechanism {

@@ -37,7 +37,7 @@ impl Name {
             )
         };
         check(library, (major, minor))
-            .map_err(|why| KerberosError::Failed(format!("{text}: {why}")))?;
+            .map_err(|reason| KerberosError::Failed(format!("{text}: {reason}")))?;
         Ok(Name { library, handle })
     }
 }
@@ -73,7 +73,7 @@ impl Credential {
         // would fail if it were not writable.
         let store = [("keytab", keytab.as_str()), ("rcache", "none:")];
         let credential = Credential::acquire(own, Usage::Accept, &store, None);
-        credential.map_err(|why| KerberosError::Failed(format!("the keytab {keytab}: {why}")))
+        credential.map_err(|reason| KerberosError::Failed(format!("the keytab {keytab}: {reason}")))
     }
 
     /// The remaining lifetime of the tickets from `kinit`.
@@ -101,7 +101,7 @@ impl Credential {
         let cached = cached.map(|path| Credential::from_cache(own, path, None));
         let keytab = match (cached, &own.keytab) {
             (Some(Ok(credential)), _) => return Ok(credential),
-            (Some(Err(why)), None) => return Err(why),
+            (Some(Err(reason)), None) => return Err(reason),
             (_, path) => keytab(path.as_deref().unwrap_or_default())?,
         };
         // The tickets stay in memory, in one cache for each principal and keytab. The library replaces them after half
@@ -109,10 +109,10 @@ impl Credential {
         let principal = own.principal.as_deref().unwrap_or_default();
         let cache = format!("MEMORY:{principal} {keytab}");
         let store = [("client_keytab", keytab.as_str()), ("ccache", &cache)];
-        Credential::acquire(own, Usage::Connect, &store, None).map_err(|why| {
+        Credential::acquire(own, Usage::Connect, &store, None).map_err(|reason| {
             // If the keytab lacks the key, the library misleadingly reports that there are no tickets.
             let no_key = Credential::to_accept(own).err();
-            no_key.unwrap_or_else(|| KerberosError::Failed(format!("the keytab {keytab}: {why}")))
+            no_key.unwrap_or_else(|| KerberosError::Failed(format!("the keytab {keytab}: {reason}")))
         })
     }
 

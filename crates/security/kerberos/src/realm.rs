@@ -32,7 +32,7 @@ impl Settings {
         let settings = Settings { library, context };
         settings
             .check(code)
-            .map_err(|why| KerberosError::Failed(format!("krb5.conf: {why}")))?;
+            .map_err(|reason| KerberosError::Failed(format!("krb5.conf: {reason}")))?;
         Ok(settings)
     }
 
@@ -41,13 +41,13 @@ impl Settings {
             return Ok(());
         }
         // SAFETY: the library returns a NUL-terminated string, which is freed after it has been copied.
-        let why = unsafe {
+        let reason = unsafe {
             let message = (self.library.krb5_get_error_message)(self.context, code);
             let text = copied(message);
             (self.library.krb5_free_error_message)(self.context, message);
             text
         };
-        Err(with_advice(why))
+        Err(with_advice(reason))
     }
 
     pub fn default_realm(&self) -> Result<String, KerberosError> {

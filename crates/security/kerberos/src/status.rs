@@ -54,11 +54,11 @@ pub fn check(library: &Functions, (major, minor): (u32, u32)) -> Result<(), Kerb
     }
     const OF_MECHANISM: i32 = 2;
     const OF_CALL: i32 = 1;
-    let why = match text(library, minor, OF_MECHANISM) {
-        Some(why) if minor != 0 => why,
+    let reason = match text(library, minor, OF_MECHANISM) {
+        Some(reason) if minor != 0 => reason,
         _ => text(library, major, OF_CALL).unwrap_or_else(|| format!("error {major:#x}")),
     };
-    Err(with_advice(why))
+    Err(with_advice(reason))
 }
 
 fn text(library: &Functions, code: u32, kind: i32) -> Option<String> {
@@ -72,7 +72,7 @@ fn text(library: &Functions, code: u32, kind: i32) -> Option<String> {
 }
 
 /// Adds advice to the library's most common error messages.
-pub fn with_advice(why: String) -> KerberosError {
+pub fn with_advice(reason: String) -> KerberosError {
     let advice = [
         (
             "Clock skew too great",
@@ -94,9 +94,9 @@ pub fn with_advice(why: String) -> KerberosError {
             "set default_realm in krb5.conf",
         ),
     ];
-    match advice.iter().find(|(text, _)| why.contains(text)) {
-        Some((_, advice)) => KerberosError::Failed(format!("{why}: {advice}")),
-        None => KerberosError::Failed(why),
+    match advice.iter().find(|(text, _)| reason.contains(text)) {
+        Some((_, advice)) => KerberosError::Failed(format!("{reason}: {advice}")),
+        None => KerberosError::Failed(reason),
     }
 }
 

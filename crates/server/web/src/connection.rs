@@ -133,8 +133,8 @@ fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Op
         (None, None) => return Some(Response::text(400, "This port requires https://.")),
     };
     if (options.checks_host)(uri.path()) && !hosts::is_known(host, &options.hosts) {
-        let why = "This host name is not allowed. Use the machine's IP address or localhost.";
-        return Some(Response::text(421, why));
+        let reason = "This host name is not allowed. Use the machine's IP address or localhost.";
+        return Some(Response::text(421, reason));
     }
     let page = uri.path_and_query().map_or("/", |page| page.as_str());
     (way == Way::ToTls).then(|| {

@@ -20,8 +20,8 @@ pub fn renewed(
         if current.1.elapsed() > AGE_MAX {
             current.1 = Instant::now();
             let failure = make().map(|made| current.0 = Arc::new(made)).err();
-            if let Some(why) = failure.as_ref().filter(|_| failure != current.2) {
-                tracing::warn!("the previous certificate stays in use: {why}");
+            if let Some(reason) = failure.as_ref().filter(|_| failure != current.2) {
+                tracing::warn!("the previous certificate stays in use: {reason}");
             }
             current.2 = failure;
         }

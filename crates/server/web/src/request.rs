@@ -73,8 +73,8 @@ impl Request {
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
                 let rest = Limited::new(self.inner.body_mut(), SURPLUS_BYTES_MAX);
                 let _ = timeout(BODY_MAX, discard(rest)).await;
-                let why = format!("The request body exceeds the limit of {bytes_max} bytes.");
-                Err(Response::text(413, why))
+                let reason = format!("The request body exceeds the limit of {bytes_max} bytes.");
+                Err(Response::text(413, reason))
             }
             Ok(Err(_)) => Err(Response::text(400, "The request was incomplete.")),
             Err(_) => Err(Response::text(408, "The request timed out.")),

@@ -120,12 +120,12 @@ impl Partition {
         if all && !leader.has_enough_in_sync(min_insync) {
             reached("too few replicas are in sync for an append");
             let (have, want) = (leader.isr.len(), leader.min_isr(min_insync));
-            let why = format!(
+            let reason = format!(
                 "{have} replicas of {} are in sync, but {want} are required",
                 self.name
             );
             reject(ErrorCode::NotEnoughReplicas);
-            return Err(AppendRefused::Refused(ErrorCode::NotEnoughReplicas, why));
+            return Err(AppendRefused::Refused(ErrorCode::NotEnoughReplicas, reason));
         }
         verify::check(log, verifying, &header, &txn_check)?;
         let done = log.append_as_leader(batch, leader.epoch, origin, now);
@@ -222,8 +222,8 @@ impl Partition {
         };
         let cleanup = log.options().cleanup;
         if cleanup.compact && !cleanup.delete {
-            let why = format!("records of {} are compacted, not deleted", self.name);
-            return Err(AppendRefused::Refused(ErrorCode::PolicyViolation, why));
+            let reason = format!("records of {} are compacted, not deleted", self.name);
+            return Err(AppendRefused::Refused(ErrorCode::PolicyViolation, reason));
         }
         if !(Offset::ZERO..=self.high_watermark()).contains(&proof.log_start()) {
             return Err(refused(ErrorCode::OffsetOutOfRange));
@@ -258,7 +258,7 @@ pub(crate) fn refused(code: ErrorCode) -> AppendRefused {
 impl From<AppendError> for AppendRefused {
     fn from(error: AppendError) -> AppendRefused {
         match error {
-            AppendError::Refused(code, why) => AppendRefused::Refused(code, why),
+            AppendError::Refused(code, reason) => AppendRefused::Refused(code, reason),
             AppendError::Fault(fault) => AppendRefused::Fault(fault),
         }
     }

@@ -36,7 +36,7 @@ impl From<AppendError> for CopyError {
     fn from(error: AppendError) -> CopyError {
         match error {
             AppendError::Fault(fault) => CopyError::Fault(fault),
-            AppendError::Refused(_, why) => CopyError::Unreadable(why),
+            AppendError::Refused(_, reason) => CopyError::Unreadable(reason),
         }
     }
 }
@@ -76,7 +76,7 @@ pub fn copy_some(
         Ok(slice) => slice.file,
         // The log was truncated, or its start moved, between the two reads. The next call sees it.
         Err(ReadError::OutOfRange) => None,
-        Err(ReadError::Corrupt(why)) => return Err(CopyError::Unreadable(why)),
+        Err(ReadError::Corrupt(reason)) => return Err(CopyError::Unreadable(reason)),
         Err(ReadError::Fault(fault)) => return Err(fault.into()),
     };
     let Some(slice) = slice else {

@@ -53,11 +53,11 @@ impl Partition {
         let log = self.following(&mut inner, leader_epoch)?;
         if fetched_from != log.log_end() {
             reached("a fetch answer arrives after the follower's log has changed");
-            let why = format!(
+            let reason = format!(
                 "fetched from {fetched_from}, the log ends at {}",
                 log.log_end()
             );
-            return Err(AppendRefused::Refused(ErrorCode::OffsetOutOfRange, why));
+            return Err(AppendRefused::Refused(ErrorCode::OffsetOutOfRange, reason));
         }
         let offsets = (leader_high_watermark, leader_log_start);
         let mut moved = false;
@@ -209,11 +209,11 @@ impl Partition {
         let is = FetchPosition::of(&log.reader(), position.leader_epoch);
         if (is.offset, is.last_epoch) != (position.offset, position.last_epoch) {
             reached("the leader's truncation point arrives after the follower's log has changed");
-            let why = format!(
+            let reason = format!(
                 "answered for a log that ended at {}, it ends at {}",
                 position.offset, is.offset
             );
-            return Err(AppendRefused::Refused(ErrorCode::OffsetOutOfRange, why));
+            return Err(AppendRefused::Refused(ErrorCode::OffsetOutOfRange, reason));
         }
         Ok(log)
     }

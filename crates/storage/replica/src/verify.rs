@@ -178,8 +178,8 @@ pub(crate) fn check(
         Ok(())
     } else {
         reached("a batch comes after its transaction has ended");
-        let why = "Record was not part of an ongoing transaction".into();
-        Err(AppendRefused::Refused(ErrorCode::InvalidTxnState, why))
+        let reason = "Record was not part of an ongoing transaction".into();
+        Err(AppendRefused::Refused(ErrorCode::InvalidTxnState, reason))
     }
 }
 

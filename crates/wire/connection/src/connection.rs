@@ -229,8 +229,8 @@ impl Connection {
                 self.slots.push_back(Slot::Waiting { passable });
                 incoming
             }
-            Err(why) => {
-                self.refused = Some(why);
+            Err(reason) => {
+                self.refused = Some(reason);
                 None
             }
         }
@@ -249,12 +249,12 @@ impl Connection {
             }
             Reply::Parked => {}
             Reply::Held => self.hold(sequence),
-            Reply::Close(why) => {
+            Reply::Close(reason) => {
                 if sequence > self.first {
                     reached("a connection is to end behind answers that are due");
                 }
                 self.complete(sequence, None);
-                self.refused = Some(Refused::Request(why));
+                self.refused = Some(Refused::Request(reason));
             }
         }
     }
@@ -284,8 +284,8 @@ impl Connection {
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
         let mutes = response.as_ref().map_or(Duration::ZERO, |frame| frame.mutes);
         if response.as_ref().is_some_and(|response| response.ends) {
-            let why = "its last answer says why";
-            self.refused = Some(Refused::Request(why.into()));
+            let reason = "its last answer says why";
+            self.refused = Some(Refused::Request(reason.into()));
         }
         *slot = Slot::Done(response);
         self.mute(mutes);

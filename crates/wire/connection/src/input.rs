@@ -35,14 +35,14 @@ impl fmt::Display for Refused {
                     "invalid frame size of {announced} bytes; the allowed range is 0 to {max}"
                 )
             }
-            Refused::Header(why) => write!(f, "the request header can't be read: {why}"),
+            Refused::Header(reason) => write!(f, "the request header can't be read: {reason}"),
             Refused::Api { key, version } => {
                 write!(
                     f,
                     "API key {key} version {version} is not served on this listener"
                 )
             }
-            Refused::Request(why) => f.write_str(why),
+            Refused::Request(reason) => f.write_str(reason),
         }
     }
 }

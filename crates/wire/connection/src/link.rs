@@ -133,10 +133,10 @@ impl fmt::Display for Closed {
             Closed::Unused => f.write_str("the connection was idle for too long"),
             Closed::Silent => f.write_str("it did not respond in time"),
             Closed::Refused(api, code) => write!(f, "it responded to {api} with error {code}"),
-            Closed::Malformed(api, why) => {
-                write!(f, "it sent a malformed {api} response: {why}")
+            Closed::Malformed(api, reason) => {
+                write!(f, "it sent a malformed {api} response: {reason}")
             }
-            Closed::Unexpected(why) | Closed::Login(why) => f.write_str(why),
+            Closed::Unexpected(reason) | Closed::Login(reason) => f.write_str(reason),
         }
     }
 }
@@ -295,8 +295,8 @@ impl<W> Link<W> {
                 }
                 Err(refused) => Err(Closed::Unexpected(refused.to_string())),
             };
-            if let Err(why) = taken {
-                return self.close(why, now);
+            if let Err(reason) = taken {
+                return self.close(reason, now);
             }
         }
         if largest > READ_AHEAD_BYTES {
@@ -311,15 +311,15 @@ impl<W> Link<W> {
             return;
         }
         let gone_on = self.go_on_with_login(|session| Ok(session.next(step?)), now);
-        if let Err(why) = gone_on {
-            self.close(why, now);
+        if let Err(reason) = gone_on {
+            self.close(reason, now);
         }
     }
 
     /// Reports that the connection could not be opened or was closed.
-    pub fn ended(&mut self, why: CallError, now: Instant) {
+    pub fn ended(&mut self, reason: CallError, now: Instant) {
         if !matches!(self.state, State::Closed { .. }) {
-            self.end(why, now);
+            self.end(reason, now);
         }
     }
 
@@ -416,13 +416,13 @@ impl<W> Link<W> {
             .extend(waits.map(|waits| Action::Response(waits, result)));
     }
 
-    fn close(&mut self, why: Closed, now: Instant) {
-        self.to_do.push_back(Action::Close(why));
+    fn close(&mut self, reason: Closed, now: Instant) {
+        self.to_do.push_back(Action::Close(reason));
         self.end(CallError::Unreachable, now);
     }
 
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
-    fn end(&mut self, why: CallError, now: Instant) {
+    fn end(&mut self, reason: CallError, now: Instant) {
         let in_flight = self.in_flight.drain(..).map(|in_flight| match in_flight.by {
             Some(By::Caller(waits)) => (Some(waits), in_flight.deadline),
             _ => (None, in_flight.deadline),
@@ -432,8 +432,8 @@ impl<W> Link<W> {
         self.to_do
             .extend(in_flight.chain(queued).filter_map(|(waits, deadline)| {
                 let is_late = deadline <= now;
-                let why = if is_late { CallError::TimedOut } else { why };
-                Some(Action::Response(waits?, Err(why)))
+                let reason = if is_late { CallError::TimedOut } else { reason };
+                Some(Action::Response(waits?, Err(reason)))
             }));
         self.taken = 0;
         self.input = Input::new(self.options.response_bytes_max);
@@ -501,7 +501,7 @@ impl<W> Link<W> {
 
     /// Delivers a response to its waiter.
     fn take(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
-        let wrong = |why: String| Err(Closed::Unexpected(why));
+        let wrong = |reason: String| Err(Closed::Unexpected(reason));
         let Some(got) = call::correlation_id(&frame) else {
             return wrong("it sent a frame without a correlation id".into());
         };

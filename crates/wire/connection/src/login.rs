@@ -136,10 +136,10 @@ impl Session {
         now: Instant,
     ) -> Result<NextStep, String> {
         if response.error_code != ErrorCode::None.code() {
-            let why = response.error_message.as_deref();
+            let reason = response.error_message.as_deref();
             return Err(format!(
                 "it refused the login: {}",
-                why.unwrap_or("no reason given")
+                reason.unwrap_or("no reason given")
             ));
         }
         if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {

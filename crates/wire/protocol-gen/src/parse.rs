@@ -12,15 +12,15 @@ pub struct ParseError {
     pub file: String,
     /// Starts at 1; 0 if the error concerns no particular line.
     pub line: usize,
-    pub why: String,
+    pub reason: String,
 }
 
 impl ParseError {
-    fn at(line: usize, why: impl Into<String>) -> ParseError {
+    fn at(line: usize, reason: impl Into<String>) -> ParseError {
         ParseError {
             file: String::new(),
             line,
-            why: why.into(),
+            reason: reason.into(),
         }
     }
 
@@ -36,7 +36,7 @@ impl ParseError {
 
 impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}", self.file, self.line, self.why)
+        write!(f, "{}:{}: {}", self.file, self.line, self.reason)
     }
 }
 
@@ -98,7 +98,7 @@ fn message(block: &[Line<'_>], group: &str) -> Result<Message> {
 }
 
 fn header(line: &Line<'_>, group: &str) -> Result<Message> {
-    let wrong = |why: &str| ParseError::at(line.number, format!("{why}: {}", line.text));
+    let wrong = |reason: &str| ParseError::at(line.number, format!("{reason}: {}", line.text));
     let (name, rest) = line
         .text
         .split_once(" = ")
@@ -247,7 +247,7 @@ fn struct_name(ty: &Type) -> Option<&str> {
 }
 
 fn field(message: &Message, line: &Line<'_>) -> Result<Field> {
-    let wrong = |why: &str| ParseError::at(line.number, format!("{why}: {}", line.text));
+    let wrong = |reason: &str| ParseError::at(line.number, format!("{reason}: {}", line.text));
     let (name, rest) = line
         .text
         .split_once(": ")

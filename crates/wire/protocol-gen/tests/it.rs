@@ -68,7 +68,7 @@ fn generated_code_matches_the_golden_file() {
 #[test]
 fn invalid_syntax_is_an_error_with_its_line() {
     let head = "X = data | versions 0-1 | flexible none\n";
-    for (text, line, why) in [
+    for (text, line, reason) in [
         ("X = thing | versions 0", 1, "unknown kind"),
         ("X = data | versions 0+", 1, "closed range"),
         ("X = data | versions 2-1", 1, "versions"),
@@ -109,6 +109,6 @@ fn invalid_syntax_is_an_error_with_its_line() {
     ] {
         let error = parse(text, "test").expect_err(text);
         assert_eq!(error.line, line, "{text}: {error}");
-        assert!(error.why.contains(why), "{text}: {error}");
+        assert!(error.reason.contains(reason), "{text}: {error}");
     }
 }

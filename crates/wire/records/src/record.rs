@@ -91,7 +91,7 @@ impl fmt::Display for RecordError {
                 write!(f, "the batch decompresses to more than {max} bytes")
             }
             RecordError::UnknownCodec(id) => write!(f, "unknown compression type {id}"),
-            RecordError::Undecodable(why) => write!(f, "the records do not decompress: {why}"),
+            RecordError::Undecodable(reason) => write!(f, "the records do not decompress: {reason}"),
         }
     }
 }

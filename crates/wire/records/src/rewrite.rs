@@ -24,8 +24,8 @@ pub(crate) fn rewrite(
         )));
     }
     if id == -1 && header.is_transactional() {
-        let why = "a transactional batch needs a producer id";
-        return Err(Rejected::invalid(why));
+        let reason = "a transactional batch needs a producer id";
+        return Err(Rejected::invalid(reason));
     }
     let mut builder = BatchBuilder::new(target)
         .producer(id, epoch, sequence)

@@ -44,7 +44,7 @@ These keys tune a component that Milena does not have, or a disabled feature. Th
 ";
 
 /// Explains why commonly used keys have no effect, by key suffix.
-const WHY: &[(&str, &str)] = &[
+const INERT_REASONS: &[(&str, &str)] = &[
     (
         "assignor.offload.enable",
         "the coordinator's thread computes assignments itself",
@@ -154,7 +154,7 @@ const UNTESTED: &[(&str, &str)] = &[
 
 fn with_reason(mark: &str, reasons: &[(&str, &str)], key: &str) -> String {
     match reasons.iter().find(|(end, _)| key.ends_with(end)) {
-        Some((_, why)) => format!("{mark}: {why}"),
+        Some((_, reason)) => format!("{mark}: {reason}"),
         None => mark.into(),
     }
 }
@@ -204,7 +204,7 @@ fn status(key: &Key, tests: &[TestText]) -> String {
     match key.support {
         Support::NotYet if key.scope == Scope::Broker => "no (refused when set)".into(),
         Support::NotYet => "no (accepted, without effect)".into(),
-        Support::Inert => with_reason("inert", WHY, key.name),
+        Support::Inert => with_reason("inert", INERT_REASONS, key.name),
         Support::Served => match tests.iter().find_map(|test| test.sets(key.name)) {
             Some(name) => format!("yes ({name})"),
             None => with_reason("partly (untested)", UNTESTED, key.name),

@@ -54,7 +54,7 @@ pub fn run() -> Result<(), String> {
             println!("sent {}", text.collect::<Vec<_>>().join(", "));
             Ok(())
         }
-        (Err(why), true) => Err(why),
+        (Err(reason), true) => Err(reason),
         (_, false) => Err("Kafka's classes disagree: see above".into()),
     }
 }

@@ -74,9 +74,9 @@ fn tell(place: &Place, lives: &[(Maker, End)], tools: &mut ToolHost) -> Result<(
     let mut story = Story::new(place, tools);
     for (maker, end) in lives {
         let told = story.live(*maker, *end);
-        told.map_err(|why| {
+        told.map_err(|reason| {
             format!(
-                "{quorum:?} beside {release}, life {} ({maker:?}): {why}",
+                "{quorum:?} beside {release}, life {} ({maker:?}): {reason}",
                 story.life
             )
         })?;

@@ -27,7 +27,7 @@ pub fn run() -> Result<(), String> {
     }
     cluster.wait_alive(MILENA, &[KAFKA, MILENA])?;
     let done = keys_of_ours(&cluster).and_then(|()| troubles(&mut cluster));
-    done.map_err(|why| cluster.report(&why))?;
+    done.map_err(|reason| cluster.report(&reason))?;
     cluster.end(KAFKA, End::Killed)
 }
 

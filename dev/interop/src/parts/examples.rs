@@ -27,9 +27,9 @@ pub fn run() -> Result<(), String> {
         .and_then(|()| examples.request_and_reply())
         .and_then(|()| examples.fire_and_forget());
     let said = examples.server.as_ref().map(Server::said);
-    checked.map_err(|why| {
+    checked.map_err(|reason| {
         let said = said.unwrap_or_default();
-        format!("{why}\n-- the broker said:\n{said}")
+        format!("{reason}\n-- the broker said:\n{said}")
     })
 }
 
@@ -268,7 +268,7 @@ impl Background {
 
     fn says(&self, expected: &str) -> Result<(), String> {
         let said = || fs::read_to_string(&self.said).unwrap_or_default();
-        until(expected, || said().contains(expected)).map_err(|why| format!("{why}:\n{}", said()))
+        until(expected, || said().contains(expected)).map_err(|reason| format!("{reason}:\n{}", said()))
     }
 }
 

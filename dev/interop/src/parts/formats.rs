@@ -49,7 +49,7 @@ pub fn run() -> Result<(), String> {
     }
     cluster.wait_alive(1, &[1, 2])?;
     let copied = copies(&mut cluster, &old, &mut kafkas);
-    copied.map_err(|why| cluster.report(&why))?;
+    copied.map_err(|reason| cluster.report(&reason))?;
     cluster.end(2, End::Clean)?;
     cluster.end(1, End::Clean)
 }

@@ -29,7 +29,7 @@ pub fn run() -> Result<(), String> {
         runs: 0,
     };
     let checked = kcat.check();
-    checked.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
+    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
     server.end(End::Clean)?;
     println!("  {version}: {} runs as expected", kcat.runs);
     Ok(())

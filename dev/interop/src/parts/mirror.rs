@@ -32,7 +32,7 @@ pub fn run() -> Result<(), String> {
     mirror.arg(new.mirrored_with(&old)?);
     let mirror = Server::launch(Maker::Kafka, mirror, &log)?;
     let moved = moved(&old, new, orders, &returns);
-    let new = moved.map_err(|why| format!("{why}\n-- MirrorMaker said:\n{}", mirror.said()))?;
+    let new = moved.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.said()))?;
     mirror.end(End::Clean)?;
     old.server.end(End::Clean)?;
     new.server.end(End::Clean)

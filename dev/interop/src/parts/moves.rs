@@ -37,7 +37,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(1, &BROKERS)?;
-    moves(&cluster).map_err(|why| cluster.report(&why))?;
+    moves(&cluster).map_err(|reason| cluster.report(&reason))?;
     // Stop the controller last.
     cluster.end(2, End::Clean)?;
     cluster.end(1, End::Clean)

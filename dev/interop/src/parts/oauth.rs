@@ -154,7 +154,7 @@ impl Clients<'_> {
         let start = with_options(command(maker, &path)?, &self.issuer.options());
         let server = Server::spawn(maker, start, place.port, &log)?;
         let told = self.all_say(&format!("127.0.0.1:{port}"));
-        let told = told.map_err(|why| format!("{why}\n-- {maker:?} said:\n{}", server.said()))?;
+        let told = told.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
         if maker == Maker::Milena {
             let alice = self.file(&self.by_secret("alice"))?;
             let refused = !self.ours(&format!("127.0.0.1:{moved}"), &alice)?.0;
@@ -176,7 +176,7 @@ impl Clients<'_> {
             let file = self.file(&lines)?;
             let by_java = match self.java(address, &file)? {
                 None => "let in".to_owned(),
-                Some(why) => why,
+                Some(reason) => reason,
             };
             let by_ours = match self.ours(address, &file)? {
                 (true, _) => "let in",
@@ -277,10 +277,10 @@ impl Clients<'_> {
         }
         let lines = said.out.lines().chain(said.err.lines());
         let told = lines.filter(|line| line.contains("SaslAuthenticationException"));
-        let why = told
+        let reason = told
             .filter_map(|line| line.rsplit("Exception: ").next())
             .next_back();
-        Ok(Some(why.unwrap_or("no token").to_owned()))
+        Ok(Some(reason.unwrap_or("no token").to_owned()))
     }
 
     /// Runs a Milena tool and returns whether it authenticated, and its output.

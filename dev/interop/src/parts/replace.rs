@@ -181,7 +181,7 @@ fn replace(load: &Load) -> Result<(), String> {
     cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
     let mut work = Work::start(&cluster, &NODES, load)?;
     let told = under_work(&mut cluster, &mut work, load, begun);
-    told.map_err(|why| cluster.report(&why))
+    told.map_err(|reason| cluster.report(&reason))
 }
 
 fn under_work(

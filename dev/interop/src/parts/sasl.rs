@@ -69,7 +69,7 @@ fn told_by(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, 
     let log = place.root.path().join("log");
     let server = Server::start(maker, &path, place.port, &log)?;
     let told = told(&place, port, tools, python);
-    let told = told.map_err(|why| format!("{why}\n-- {maker:?} said:\n{}", server.said()))?;
+    let told = told.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
     server.end(End::Clean)?;
     Ok(told)
 }
@@ -98,8 +98,8 @@ fn told(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result
         let said = tools.run("kafka-topics", &list, "")?;
         let failure = said.out.lines().chain(said.err.lines());
         let failure = failure.filter(|line| line.contains("Authentication"));
-        let why = |line: &'_ str| line.rsplit("Exception: ").next().map(str::to_owned);
-        let failure = failure.filter_map(why).next_back();
+        let reason = |line: &'_ str| line.rsplit("Exception: ").next().map(str::to_owned);
+        let failure = failure.filter_map(reason).next_back();
         let failure = failure.as_deref().unwrap_or("let in");
         all += &format!("Java {mechanism} {user}: {}, {failure}\n", said.status);
     }

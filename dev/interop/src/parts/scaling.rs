@@ -105,7 +105,7 @@ fn command(cluster: &Cluster, broker: u16, line: &str) -> Result<String, String>
         .split(' ')
         .chain(["--bootstrap-server", &bootstrap])
         .collect();
-    tool(words[0], &words[1..]).map_err(|why| cluster.report(&why))
+    tool(words[0], &words[1..]).map_err(|reason| cluster.report(&reason))
 }
 
 fn expect(output: &str, text: &str) -> Result<(), String> {

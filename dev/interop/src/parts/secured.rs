@@ -52,7 +52,7 @@ fn one_cluster(release: &str, controller: Maker, dir: &Path) -> Result<(), Strin
         cluster.launch(*id)?;
     }
     for (id, _) in BROKERS {
-        use_broker(&cluster, id, dir).map_err(|why| cluster.report(&why))?;
+        use_broker(&cluster, id, dir).map_err(|reason| cluster.report(&reason))?;
     }
     nodes
         .iter()
@@ -96,7 +96,7 @@ fn use_broker(cluster: &Cluster, id: u16, dir: &Path) -> Result<(), String> {
         cluster.until(&line, || tool(user, &line))?;
     }
     match tool("alice", "kafka-topics --create --topic other") {
-        Err(why) if why.contains("Authorization") => Ok(()),
+        Err(reason) if reason.contains("Authorization") => Ok(()),
         other => Err(format!(
             "alice makes a topic without the right, by broker {id}: {other:?}"
         )),

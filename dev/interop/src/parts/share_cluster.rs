@@ -45,7 +45,7 @@ pub fn run() -> Result<(), String> {
         // It is still running if the test failed.
         let _ended = storm.child.kill();
     }
-    ended.map_err(|why| cluster.report(&why))?;
+    ended.map_err(|reason| cluster.report(&reason))?;
     println!(
         "  three kinds of share consumers, {RECORDS} records each: none came again after its accept"
     );

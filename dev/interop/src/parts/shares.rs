@@ -73,7 +73,7 @@ fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, Str
 fn facts(maker: Maker, release: &str) -> Result<String, String> {
     let (place, server) = begin(maker)?;
     let said = consumers(&place, release, &["all"]);
-    let said = said.map_err(|why| format!("{maker:?}: {why}\n{}", server.said()))?;
+    let said = said.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.said()))?;
     server.end(End::Clean)?;
     Ok(said)
 }

@@ -29,7 +29,7 @@ pub fn run() -> Result<(), String> {
     python.arg(java::root().join("dev/interop/python/silent.py"));
     python.args([clients.to_string(), server.pid().to_string()]);
     python.arg(certificates.path().join("ca.pem"));
-    let told = said(python, "").map_err(|why| format!("{why}\n{}", server.said()))?;
+    let told = said(python, "").map_err(|reason| format!("{reason}\n{}", server.said()))?;
     print!("  {told}");
     // All connections come from one address, which is logged once a minute.
     let log = server.said();

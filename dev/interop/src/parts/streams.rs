@@ -59,7 +59,7 @@ const RUNS: &[[Maker; 3]] = &[
 pub fn run() -> Result<(), String> {
     let mut told = Vec::new();
     for makers in RUNS {
-        let group = work(&WORDS, makers).map_err(|why| format!("{makers:?}: {why}"))?;
+        let group = work(&WORDS, makers).map_err(|reason| format!("{makers:?}: {reason}"))?;
         told.push(group);
     }
     if told.iter().any(|group| *group != told[0]) {
@@ -71,11 +71,11 @@ pub fn run() -> Result<(), String> {
     });
     for application in [JOINS].iter().chain(&older) {
         let worked = work(application, &[Maker::Milena; 3]);
-        worked.map_err(|why| {
+        worked.map_err(|reason| {
             let Application {
                 program, release, ..
             } = application;
-            format!("{program} {release}: {why}")
+            format!("{program} {release}: {reason}")
         })?;
     }
     Ok(())

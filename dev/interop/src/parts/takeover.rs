@@ -114,7 +114,7 @@ impl OldBroker {
     pub fn serves(&self) -> Result<(), String> {
         let said = || self.running.as_ref().map(Server::said).unwrap_or_default();
         wait("Milena serves", || said().contains("Milena serves on "))
-            .map_err(|why| format!("{why}\n{}", said()))
+            .map_err(|reason| format!("{reason}\n{}", said()))
     }
 }
 

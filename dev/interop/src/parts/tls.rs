@@ -32,7 +32,7 @@ keytool -importcert -noprompt -alias ca -file ca.pem -keystore trust.jks -storet
 pub fn run() -> Result<(), String> {
     let cluster = Cluster::start()?;
     let used = cluster.use_it();
-    used.map_err(|why| cluster.report(&why))?;
+    used.map_err(|reason| cluster.report(&reason))?;
     cluster.milena.end(End::Clean)?;
     // Without the other node's vote, a clean shutdown would wait a long time for a controller.
     cluster.kafka.end(End::Killed)?;
@@ -117,9 +117,9 @@ impl Cluster {
         })
     }
 
-    fn report(&self, why: &str) -> String {
+    fn report(&self, reason: &str) -> String {
         let (milena, kafka) = (self.milena.said(), self.kafka.said());
-        format!("{why}\n-- Milena said:\n{milena}\n-- Apache Kafka said:\n{kafka}")
+        format!("{reason}\n-- Milena said:\n{milena}\n-- Apache Kafka said:\n{kafka}")
     }
 
     fn use_it(&self) -> Result<(), String> {
@@ -263,7 +263,7 @@ pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> 
     if output.status.success() {
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     } else {
-        let why = String::from_utf8_lossy(&output.stderr);
-        Err(format!("{program:?}: {why}"))
+        let reason = String::from_utf8_lossy(&output.stderr);
+        Err(format!("{program:?}: {reason}"))
     }
 }

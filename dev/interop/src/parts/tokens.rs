@@ -75,7 +75,7 @@ fn told_by(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
     };
     for tools in [Tools::Java, Tools::Ours] {
         life.live(tools)
-            .map_err(|why| format!("{why}\n-- {maker:?} said:\n{}", server.said()))?;
+            .map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
     }
     let told = life.told;
     server.end(End::Clean)?;
@@ -204,13 +204,13 @@ impl Life<'_> {
     ) -> Result<(), String> {
         let said = self.run(tools, "kafka-delegation-tokens", client, words)?;
         let lines = said.out.lines().chain(said.err.lines());
-        let why = lines
+        let reason = lines
             .filter_map(|line| Some(line.split_once("errors.")?.1))
             .next_back();
         let told = match (said.status, tools) {
             (0, _) => "done",
             (_, Tools::Ours) => "refused",
-            (_, Tools::Java) => why.unwrap_or("refused"),
+            (_, Tools::Java) => reason.unwrap_or("refused"),
         };
         self.told += &format!("{tools:?}: {what}: {told}\n");
         Ok(())

@@ -53,7 +53,7 @@ pub fn run() -> Result<(), String> {
         &log,
     )?;
     let checked = check(&ours);
-    checked.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
+    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
     server.end(End::Clean)
 }
 

@@ -122,7 +122,7 @@ impl Node {
     fn serves(&self) -> Result<(), String> {
         let said = || self.running.as_ref().map(Server::said).unwrap_or_default();
         let serves = wait("the node serves", || said().contains("Milena serves on "));
-        serves.map_err(|why| format!("{why}\n{}", said()))
+        serves.map_err(|reason| format!("{reason}\n{}", said()))
     }
 
     fn end(&mut self, end: End) -> Result<(), String> {

@@ -98,7 +98,7 @@ impl Rereader {
                 break;
             }
             let header = batch.header();
-            let wrong = |why| broken("remote-reads-agree", format!("{}: {why}", log.name));
+            let wrong = |reason| broken("remote-reads-agree", format!("{}: {reason}", log.name));
             if !(header.base_offset()..=header.last_offset()).contains(&Offset(*position)) {
                 return wrong(format!("{} was read at {position}", header.base_offset()));
             }

@@ -27,7 +27,7 @@ fn wrong(name: &str) -> Option<String> {
     match fs::read_to_string(path) {
         Ok(source) if defines(&source, item) => None,
         Ok(_) => Some(format!("{file} defines no {item}")),
-        Err(why) => Some(format!("{file}: {why}")),
+        Err(error) => Some(format!("{file}: {error}")),
     }
 }
 

@@ -78,7 +78,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
             |_| macos::check_compilers(),
             |linux| linux.check_compilers(),
         );
-        checked.map_err(|why| format!("{why}; --platform selects other platforms"))?;
+        checked.map_err(|reason| format!("{reason}; --platform selects other platforms"))?;
     }
     Ok(())
 }

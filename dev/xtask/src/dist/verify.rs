@@ -56,7 +56,7 @@ pub fn all(dir: &Path) -> Result<(), String> {
     let commands = commands(&files::read("README.md")?)?;
     for (_, name) in sums.lines().filter_map(|line| line.split_once("  ")) {
         let artifact = dir.join(name);
-        let verdict = check(name, &artifact, &commands).map_err(|why| format!("{name}: {why}"))?;
+        let verdict = check(name, &artifact, &commands).map_err(|reason| format!("{name}: {reason}"))?;
         println!("dist: {}: {verdict}", artifact.display());
     }
     Ok(())

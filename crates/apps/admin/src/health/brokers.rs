@@ -84,7 +84,7 @@ fn fenced(snapshot: &Snapshot, id: i32, command: CommandLine<'_>, report: &mut R
 
 fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut Report) {
     let (id, address) = (broker.id, &broker.address);
-    let Error::Connect { why, .. } = error else {
+    let Error::Connect { reason, .. } = error else {
         let remedy = "Check the broker's log, and the security settings of the client and of the broker's listener.";
         return report.problem(
             ABOUT,
@@ -92,7 +92,7 @@ fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut
             remedy,
         );
     };
-    let reason = why.split(" (os error").next().unwrap_or(why);
+    let reason = reason.split(" (os error").next().unwrap_or(reason);
     // Only a controller can fence a broker, so without a quorum a dead broker remains listed as live.
     if quorum::is_unavailable(snapshot) {
         let message = format!("Broker {id} does not respond at {address} ({reason}).");

@@ -120,8 +120,8 @@ fn protocol(read: &Properties) -> Result<Protocol, Error> {
             ],
         ),
         _ => {
-            let why = "String must be one of (case insensitive): CONSUMER, CLASSIC";
-            return Err(invalid(key, read.text(key).unwrap_or_default(), why));
+            let reason = "String must be one of (case insensitive): CONSUMER, CLASSIC";
+            return Err(invalid(key, read.text(key).unwrap_or_default(), reason));
         }
     };
     match not_for_it.iter().find(|key| read.text(key).is_some()) {
@@ -143,10 +143,10 @@ fn reset(read: &Properties) -> Result<Reset, Error> {
         "latest" => Ok(Reset::Latest),
         "none" => Ok(Reset::None),
         other => since(other).ok_or_else(|| {
-            let why = format!(
+            let reason = format!(
                 "Invalid value `{text}` for configuration auto.offset.reset. The value must be either 'earliest', 'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'."
             );
-            invalid("auto.offset.reset", text, &why)
+            invalid("auto.offset.reset", text, &reason)
         }),
     }
 }
@@ -161,8 +161,8 @@ fn assignors(read: &Properties) -> Result<Vec<Assignor>, Error> {
         .map(str::trim)
         .filter(|name| !name.is_empty());
     let known = |name: &str| {
-        let why = "only Kafka's built-in assignors are supported";
-        Assignor::from_name(name).ok_or_else(|| invalid(key, name, why))
+        let reason = "only Kafka's built-in assignors are supported";
+        Assignor::from_name(name).ok_or_else(|| invalid(key, name, reason))
     };
     let assignors = names.map(known).collect::<Result<Vec<_>, _>>()?;
     if assignors.is_empty() {

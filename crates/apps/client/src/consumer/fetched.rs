@@ -223,12 +223,12 @@ impl Fetched {
         }
     }
 
-    fn broken(&self, why: &str) -> Error {
+    fn broken(&self, reason: &str) -> Error {
         let (topic, partition) = &self.tp;
         Error::Malformed {
             peer: format!("the leader of {topic}-{partition}"),
             what: format!(
-                "a corrupt batch at or after offset {}: {why}",
+                "a corrupt batch at or after offset {}: {reason}",
                 self.next_offset
             ),
         }

@@ -124,8 +124,8 @@ fn codec(read: &Properties) -> Result<Codec, Error> {
         i64::from(i32::MAX),
     )?;
     if !(min..=max).contains(&level) || (compression == Compression::Gzip && level == 0) {
-        let why = format!("Value must be between {min} and {max}");
-        return Err(invalid(key, &level.to_string(), &why));
+        let reason = format!("Value must be between {min} and {max}");
+        return Err(invalid(key, &level.to_string(), &reason));
     }
     codec.level = level as i32;
     Ok(codec)

@@ -287,10 +287,10 @@ impl Producer {
         self.metadata_since = Instant::now();
         match known.await {
             Err(Error::TimedOut { last, .. }) => {
-                let why = last.map_or(String::new(), |last| format!(" Last: {last}."));
+                let reason = last.map_or(String::new(), |last| format!(" Last: {last}."));
                 let waited = block_max.as_millis();
                 let message =
-                    format!("Topic {topic} not present in metadata after {waited} ms.{why}");
+                    format!("Topic {topic} not present in metadata after {waited} ms.{reason}");
                 Err(Error::refused(ErrorCode::RequestTimedOut, Some(&message)))
             }
             other => other,

@@ -44,8 +44,8 @@ impl ShareConfig {
     pub fn new(properties: &BTreeMap<String, String>) -> Result<ShareConfig, Error> {
         let read = Properties(properties);
         if let Some(key) = NOT_FOR_SHARES.iter().find(|key| read.text(key).is_some()) {
-            let why = format!("{key} cannot be set when using a share group.");
-            return Err(Error::Config(why));
+            let reason = format!("{key} cannot be set when using a share group.");
+            return Err(Error::Config(reason));
         }
         let group = read.text("group.id").filter(|id| !id.is_empty());
         let group = group.ok_or_else(|| Error::Config("A share consumer needs a group.id".into()));

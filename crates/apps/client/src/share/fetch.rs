@@ -84,8 +84,8 @@ impl ShareConsumer {
         let session = self.sessions.entry(node).or_default();
         if session.epoch == OPENS && !acks.is_empty() {
             // The leader has released the acquired records.
-            let why = Error::NotKnown("The share session with the leader was closed".into());
-            self.settle(std::mem::take(&mut acks), &|_| Err(why.clone()));
+            let error = Error::NotKnown("The share session with the leader was closed".into());
+            self.settle(std::mem::take(&mut acks), &|_| Err(error.clone()));
         }
         let request = self.fetch_request(node, parts, &acks);
         let sent = match self.client.connection(Target::Node(node)).await {

@@ -267,8 +267,8 @@ impl ShareConsumer {
                 Err(_) => {
                     self.missed += 1;
                     if self.missed == MISSING_TOLD_AT {
-                        let why = format!("There is no topic {name}");
-                        self.client.report(&Error::NotKnown(why));
+                        let reason = format!("There is no topic {name}");
+                        self.client.report(&Error::NotKnown(reason));
                     }
                     self.refresh = self.soon();
                 }

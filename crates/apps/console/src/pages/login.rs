@@ -37,7 +37,7 @@ pub async fn handle(site: &Site, mut request: Request, browser: IpAddr) -> Respo
     };
     match log_in(site, &shown, browser).await {
         Ok(session) => site.enter(&request, session, &to),
-        Err(why) => page(site, Some(&why)),
+        Err(error) => page(site, Some(&error)),
     }
 }
 
@@ -76,9 +76,9 @@ async fn log_in(
         .map_err(|error| Trouble::new(500, format!("cannot generate random bytes: {error}")))
 }
 
-fn page(site: &Site, why: Option<&Trouble>) -> Response {
+fn page(site: &Site, error: Option<&Trouble>) -> Response {
     let body = html! {
-        @if let Some(why) = why { (trouble(why)) }
+        @if let Some(error) = error { (trouble(error)) }
         form.login method="post" {
             @if site.connector.has_users() { (user_fields()) } @else { (token_field()) }
             button { "Log in" }
@@ -90,7 +90,7 @@ fn page(site: &Site, why: Option<&Trouble>) -> Response {
         title: "Log in",
         notice: None,
     };
-    site::html(why.map_or(200, |why| why.status), frame.around(&body))
+    site::html(error.map_or(200, |error| error.status), frame.around(&body))
 }
 
 fn user_fields() -> Markup {

@@ -66,6 +66,6 @@ impl Frame<'_> {
 }
 
 /// An error message.
-pub fn trouble(why: &Trouble) -> Markup {
-    html! { p.trouble role="alert" { (why.why) } }
+pub fn trouble(error: &Trouble) -> Markup {
+    html! { p.trouble role="alert" { (error.message) } }
 }

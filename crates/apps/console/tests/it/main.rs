@@ -457,9 +457,9 @@ fn a_public_listener_requires_a_login() {
 
     drop(node);
     let with_users = with_users();
-    let why = with_users
+    let error = with_users
         .try_console("0.0.0.0:0")
         .err()
         .expect("it is refused");
-    assert!(why.contains("plain text"), "{why}");
+    assert!(error.contains("plain text"), "{error}");
 }

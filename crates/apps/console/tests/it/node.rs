@@ -80,7 +80,7 @@ impl Node {
             .to_owned();
         node.console = Some(
             node.try_console(&listener)
-                .unwrap_or_else(|why| panic!("{why}")),
+                .unwrap_or_else(|reason| panic!("{reason}")),
         );
         node
     }

@@ -57,9 +57,9 @@ impl Settings {
             let value = keys.get(&format!("schema.registry.{key}"));
             value.map(|it| it.trim()).filter(|it| !it.is_empty())
         };
-        let invalid = |key: &str, why: &dyn ToString| {
-            let (value, why) = (get(key).unwrap_or_default(), why.to_string());
-            format!("schema.registry.{key}={value}: {why}")
+        let invalid = |key: &str, reason: &dyn ToString| {
+            let (value, reason) = (get(key).unwrap_or_default(), reason.to_string());
+            format!("schema.registry.{key}={value}: {reason}")
         };
         let listener = get("listener").unwrap_or("localhost:8081").parse();
         let advertised = get("advertised.listener").map(|it| it.trim_end_matches('/'));
@@ -77,7 +77,7 @@ impl Settings {
         client.connect_timeout = client.connect_timeout.min(topic::CONNECT_TIMEOUT);
         client.client_id.get_or_insert(topic::CLIENT_ID.into());
         Ok(Settings {
-            listener: listener.map_err(|why: String| invalid("listener", &why))?,
+            listener: listener.map_err(|reason: String| invalid("listener", &reason))?,
             advertised: advertised.map(Into::into),
             host: host.into(),
             hosts: hosts.map(|it| it.trim().into()).collect(),

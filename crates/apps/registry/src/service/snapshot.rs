@@ -146,9 +146,9 @@ impl Snapshot {
             let value = record.value.as_deref();
             if key == WRITER_KEY {
                 self.writer = value.and_then(Writer::parse);
-            } else if let Err(why) = self.state.replay(offset, key, value) {
+            } else if let Err(reason) = self.state.replay(offset, key, value) {
                 is_applied = false;
-                self.report_skipped(offset, why);
+                self.report_skipped(offset, reason);
             }
             if is_ours {
                 hash_record(key, value, &mut hasher);

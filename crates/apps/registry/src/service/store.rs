@@ -83,8 +83,8 @@ impl Store {
             let end: End = retry(async || call(&self.ends, |reply| reply).await).await?;
             let Some((id, offset)) = end.position else {
                 if was_found {
-                    let why = "its topic was deleted; restore it, or restart the registry to begin without schemas";
-                    return Err(Error::Store(why.into()));
+                    let reason = "its topic was deleted; restore it, or restart the registry to begin without schemas";
+                    return Err(Error::Store(reason.into()));
                 }
                 let mut options = self.current().state.options.clone();
                 options.cluster_id = end.cluster_id;
@@ -228,10 +228,10 @@ async fn read_more(
     for batch in milena_records::batches(topic.fetch(snapshot.next_offset).await?) {
         let batch = batch.map_err(|error| error.to_string());
         let replayed = batch.and_then(|batch| snapshot.replay(&batch));
-        replayed.map_err(|why| KafkaError::Malformed {
+        replayed.map_err(|reason| KafkaError::Malformed {
             peer: "the broker".into(),
             what: format!(
-                "an unreadable batch at offset {}: {why}",
+                "an unreadable batch at offset {}: {reason}",
                 snapshot.next_offset
             ),
         })?;

@@ -96,8 +96,8 @@ impl Topic {
         }
         Error::check_topic(&self.name, topic.error_code)?;
         if topic.partitions.len() > 1 {
-            let why = format!("the topic {} must have exactly one partition", self.name);
-            return Err(Error::Config(why));
+            let reason = format!("the topic {} must have exactly one partition", self.name);
+            return Err(Error::Config(reason));
         }
         (self.id, self.found_at) = (Some(topic.topic_id), Instant::now());
         Ok(self.id)
@@ -273,11 +273,11 @@ impl Topic {
         let result = only(connection.call(&request).await?.results)?;
         Error::check(result.error_code, result.error_message.as_deref())?;
         let is_compact = only(result.configs)?.value.as_deref() == Some("compact");
-        let why = format!(
+        let reason = format!(
             "the topic {} can lose schemas without cleanup.policy=compact",
             self.name
         );
-        Ok((!is_compact).then_some(why))
+        Ok((!is_compact).then_some(reason))
     }
 
     /// Confluent's registry and Karapace elect their writer in a group with the protocol type `sr`.

@@ -41,8 +41,8 @@ fn require_same_delete(
     now: &[Record],
 ) -> Result<()> {
     if request.method == "DELETE" && !now.is_empty() && forwarded.is_some_and(|it| it != now) {
-        let why = "it did not respond, and it may have executed the delete";
-        return Err(Error::Forwarding(why.into()));
+        let reason = "it did not respond, and it may have executed the delete";
+        return Err(Error::Forwarding(reason.into()));
     }
     Ok(())
 }
@@ -72,8 +72,8 @@ impl Service {
                 self.counters.forwarded.one();
                 match self.forward(writer, change).await {
                     Ok(response) => return Ok(response),
-                    Err(why) => {
-                        tracing::info!("cannot forward to the schema writer {}: {why}", writer.url)
+                    Err(reason) => {
+                        tracing::info!("cannot forward to the schema writer {}: {reason}", writer.url)
                     }
                 }
                 (unreachable, forwarded) = (Some(writer.clone()), Some(outcome.records));
@@ -107,10 +107,10 @@ impl Service {
         } else {
             self.store.prepare().await?
         };
-        obstacle.map_or(Ok(()), |why| {
-            tracing::warn!("the schema registry is read-only: {why}");
+        obstacle.map_or(Ok(()), |reason| {
+            tracing::warn!("the schema registry is read-only: {reason}");
             Err(Error::NotPermitted(format!(
-                "This registry is read-only: {why}"
+                "This registry is read-only: {reason}"
             )))
         })
     }

@@ -33,8 +33,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     // As in Kafka, errors are on standard output, where scripts look for them.
     done.or_else(|stop| match stop {
-        Stop::Message(why) => {
-            out(format_args!("Error while executing ACL command: {why}\n"));
+        Stop::Message(reason) => {
+            out(format_args!("Error while executing ACL command: {reason}\n"));
             Ok(1)
         }
         other => Err(other),

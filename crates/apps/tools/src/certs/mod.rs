@@ -163,9 +163,9 @@ fn report(found: &[ListenerCertificates], now: i64) -> i32 {
                 status |= i32::from(certificates.iter().any(|c| c.ends < now));
                 rows.extend(certificates.iter().map(|c| row(listener, c, now)));
             }
-            Err(why) => {
+            Err(reason) => {
                 status = 1;
-                err(format_args!("{listener}: {why}\n"));
+                err(format_args!("{listener}: {reason}\n"));
             }
         }
     }

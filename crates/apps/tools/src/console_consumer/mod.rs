@@ -151,17 +151,17 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
             ));
             0
         }
-        Ended::Failed(why) => {
+        Ended::Failed(reason) => {
             say::log(
                 "ERROR",
                 "Error processing message, terminating consumer process: ",
                 LOGGER,
             );
-            say::err(format_args!("{why}\n"));
+            say::err(format_args!("{reason}\n"));
             0
         }
-        Ended::Unreadable(why) => {
-            unreadable = Some(why);
+        Ended::Unreadable(reason) => {
+            unreadable = Some(reason);
             1
         }
     };
@@ -169,9 +169,9 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
         say::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
     }
     say::err(format_args!("Processed a total of {count} messages\n"));
-    if let Some(why) = unreadable {
+    if let Some(reason) = unreadable {
         say::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-        say::err(format_args!("{why}\n"));
+        say::err(format_args!("{reason}\n"));
     }
     status
 }
@@ -210,13 +210,13 @@ async fn one(
         if let Some(record) = consumer.next(until).await.map_err(failed)? {
             return match printer.write(record, out).await {
                 Ok(()) => Ok(()),
-                Err(why) if limits.skip_errors => {
+                Err(reason) if limits.skip_errors => {
                     let what =
-                        format_args!("Error processing message, skipping this message: {why}");
+                        format_args!("Error processing message, skipping this message: {reason}");
                     say::log("ERROR", what, LOGGER);
                     Ok(())
                 }
-                Err(why) => Err(Ended::Unreadable(why)),
+                Err(reason) => Err(Ended::Unreadable(reason)),
             };
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {

@@ -173,7 +173,7 @@ fn encoded(
     let record = encoder.encode(reader.read(line)?);
     record
         .map(Some)
-        .map_err(|why| format!("Line {number}: {why}"))
+        .map_err(|reason| format!("Line {number}: {reason}"))
 }
 
 fn stop(error: Error) -> Stop {

@@ -170,7 +170,7 @@ pub async fn open(
             address: address.to_string(),
             named: name.to_owned(),
             advertised,
-            why: "timed out".into(),
+            reason: "timed out".into(),
         })
     })
 }

@@ -76,7 +76,7 @@ impl Metrics {
         let fetch = async || {
             let left = end.saturating_duration_since(Instant::now());
             let page = read_page(&at, &path, access, left).await;
-            page.map_err(|why| format!("the metrics at {at}: {why}"))
+            page.map_err(|reason| format!("the metrics at {at}: {reason}"))
         };
         let mut page = fetch().await?;
         if page.status == 200 && !page.text.contains(REBALANCES) {

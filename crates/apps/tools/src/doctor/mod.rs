@@ -59,8 +59,8 @@ pub fn main(args: &[String]) -> i32 {
             out(format_args!("{about}\n{}", SPEC.usage()));
             0
         }
-        Err(Stop::Message(why)) => {
-            err(format_args!("{why}\n"));
+        Err(Stop::Message(reason)) => {
+            err(format_args!("{reason}\n"));
             INVALID_INPUT
         }
     }
@@ -184,10 +184,10 @@ fn check_file(
     checks::remote_storage::check(&config, &milena_object_store::environment(), report);
     let server = match Server::of(&config) {
         Ok(server) => server,
-        Err(why) => {
+        Err(reason) => {
             report.not_checked(
                 "server",
-                format!("{why}; run the doctor as the server's user"),
+                format!("{reason}; run the doctor as the server's user"),
             );
             checks::certificates::of_file(&config, report);
             return Ok(None);

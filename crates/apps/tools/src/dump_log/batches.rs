@@ -96,10 +96,10 @@ impl Dump {
             let batch = match batches.next() {
                 Ok(Some(batch)) => batch,
                 Ok(None) => break,
-                Err(why) => {
+                Err(reason) => {
                     say::err(format_args!(
                         "{}\n",
-                        with_path(path, format_args!("at position {position}: {why}"))
+                        with_path(path, format_args!("at position {position}: {reason}"))
                     ));
                     break;
                 }

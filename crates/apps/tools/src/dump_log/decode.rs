@@ -92,7 +92,7 @@ impl Decoder {
                     Trouble::Unknown(kind) => {
                         format!("Unknown record type {kind} at offset {offset}, skipping.")
                     }
-                    Trouble::Broken(why) => format!("Error at offset {offset}, skipping. {why}"),
+                    Trouble::Broken(reason) => format!("Error at offset {offset}, skipping. {reason}"),
                 };
                 (Some(what), None)
             }),
@@ -180,7 +180,7 @@ fn metadata(record: &Record) -> String {
         let version = Json::Int(version.into());
         Ok(Json::object([("type", name), ("version", version), ("data", data)]).to_string())
     });
-    shown.unwrap_or_else(|why| format!("Error at {}, skipping. {why}", record.offset.0))
+    shown.unwrap_or_else(|reason| format!("Error at {}, skipping. {reason}", record.offset.0))
 }
 
 /// Decodes the subscriptions and assignments of a consumer group's members.

@@ -109,7 +109,7 @@ pub fn offsets(
     for entry in entries {
         let offset = entry.offset(base).0;
         let found = Batches::open(&log, entry.position.into(), u64::MAX)?.next();
-        let found = found.map_err(|why| with_path(&log, why))?;
+        let found = found.map_err(|reason| with_path(&log, reason))?;
         let last = found.map_or(-1, |batch| batch.header().last_offset().0);
         if last != offset {
             let pairs = findings.mismatches.entry(absolute(file)).or_default();
@@ -172,7 +172,7 @@ fn check_time(
     let position = at_most.checked_sub(1).map_or(0, |at| offsets[at].position);
     let mut batches = Batches::open(log, position.into(), u64::MAX)?;
     let found = loop {
-        match batches.next().map_err(|why| with_path(log, why))? {
+        match batches.next().map_err(|reason| with_path(log, reason))? {
             Some(batch) if batch.header().last_offset().0 < offset => {}
             other => break other,
         }

@@ -94,8 +94,8 @@ fn sibling(file: &Path, suffix: &str) -> PathBuf {
     file.with_extension(suffix)
 }
 
-fn with_path(file: &Path, why: impl std::fmt::Display) -> String {
-    format!("{}: {why}", file.display())
+fn with_path(file: &Path, reason: impl std::fmt::Display) -> String {
+    format!("{}: {reason}", file.display())
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, String> {

@@ -26,7 +26,7 @@ const PARTITION_STATES: [&str; 3] = [
 pub(super) fn show(record: &Record) -> String {
     let value = record.value.as_ref().ok_or("the record has no value");
     let shown = value.map_err(str::to_owned).and_then(text);
-    shown.unwrap_or_else(|why| format!("Error at offset {}, skipping. {why}", record.offset))
+    shown.unwrap_or_else(|reason| format!("Error at offset {}, skipping. {reason}", record.offset))
 }
 
 fn text(value: &Bytes) -> Result<String, String> {

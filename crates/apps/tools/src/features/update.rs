@@ -26,7 +26,7 @@ pub struct Update {
 
 /// `name=level`.
 pub fn parse_level(text: &str) -> Result<(String, i16), String> {
-    let wrong = |why: &str| format!("Can't parse feature=level string {text}: {why}");
+    let wrong = |reason: &str| format!("Can't parse feature=level string {text}: {reason}");
     let (name, level) = text
         .split_once('=')
         .ok_or_else(|| wrong("equals sign not found."))?;
@@ -87,14 +87,14 @@ impl Update {
         let (command, level) = (&self.command, self.levels[feature]);
         let disable = command == "disable";
         match failed {
-            Some(why) => {
+            Some(reason) => {
                 let helper = if self.dry_run { "Can not" } else { "Could not" };
                 let what = if disable {
                     format!("disable {feature}")
                 } else {
                     format!("{command} {feature} to {level}")
                 };
-                format!("{helper} {what}. {why}\n")
+                format!("{helper} {what}. {reason}\n")
             }
             None => {
                 let verb = if self.dry_run { "can be" } else { "was" };

@@ -117,7 +117,7 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
         }
         let interval = Duration::from_millis(interval.unsigned_abs());
         sleep(interval.saturating_sub(begun.elapsed())).await;
-        look = jmx_query.choose(source.fetch().await.map_err(|failure| failure.why)?);
+        look = jmx_query.choose(source.fetch().await.map_err(|failure| failure.reason)?);
         look.retain(|key, _| keys.binary_search(key).is_ok());
     }
 }
@@ -149,13 +149,13 @@ async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Resul
                     )));
                 }
             }
-            Err(failure) if failure.is_final => return Err(failure.why.into()),
+            Err(failure) if failure.is_final => return Err(failure.reason.into()),
             Err(failure) if is_late => {
                 return Err(Stop::Message(format!(
                     "Could not connect to JMX url {} after {} ms. {}",
                     source.name,
                     WITHIN.as_millis(),
-                    failure.why
+                    failure.reason
                 )));
             }
             Err(_) => {}

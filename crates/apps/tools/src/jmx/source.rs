@@ -30,7 +30,7 @@ pub struct Source {
 
 /// Why the metrics could not be read.
 pub struct Failure {
-    pub why: String,
+    pub reason: String,
     /// Whether a retry is pointless.
     pub is_final: bool,
 }
@@ -52,7 +52,7 @@ impl Source {
             path += &format!("{joint}mbean[]={}", percent::encode(query));
         }
         let url = Url::parse(&format!("{scheme}://{address}/metrics{path}"))
-            .map_err(|why| format!("{name} {why}"))?;
+            .map_err(|reason| format!("{name} {reason}"))?;
         let login = options.value("jmx-auth-prop")?.map(|login| {
             let (user, password) = login.split_once('=').unwrap_or((login, ""));
             let login = BASE64_STANDARD.encode(format!("{user}:{password}"));
@@ -78,12 +78,12 @@ impl Source {
             request = request.secret_header("Authorization", login.reveal());
         }
         let retriable = |error: http::Error| Failure {
-            why: error.to_string(),
+            reason: error.to_string(),
             is_final: false,
         };
         let response = self.client.send(request).await.map_err(retriable)?;
-        let failed = |why: &str| Failure {
-            why: format!("{} {why}", self.name),
+        let failed = |reason: &str| Failure {
+            reason: format!("{} {reason}", self.name),
             is_final: true,
         };
         match response.status().as_u16() {
@@ -94,9 +94,9 @@ impl Source {
                 ));
             }
             503 => {
-                let why = "is busy".into();
+                let reason = "is busy".into();
                 return Err(Failure {
-                    why,
+                    reason,
                     is_final: false,
                 });
             }

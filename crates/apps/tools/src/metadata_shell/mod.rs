@@ -119,7 +119,7 @@ pub(crate) fn replay(loader: &mut Loader, path: &Path, from: Offset) -> Result<(
         std::io::ErrorKind::NotFound => format!("java.nio.file.NoSuchFileException: {shown}"),
         _ => format!("{shown}: {error}"),
     })?;
-    let broken = |why: &dyn std::fmt::Display| format!("{shown} can't be read: {why}");
+    let broken = |reason: &dyn std::fmt::Display| format!("{shown} can't be read: {reason}");
     for batch in batches(bytes.into()) {
         let batch = batch.map_err(|error| broken(&error))?;
         let header = batch.header();

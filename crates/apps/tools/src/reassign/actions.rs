@@ -317,7 +317,7 @@ impl At {
 }
 
 fn lines(refused: &BTreeMap<TopicPartition, Error>) -> String {
-    let line = |(tp, why): (&TopicPartition, &Error)| format!("{}: {why}", named(tp));
+    let line = |(tp, reason): (&TopicPartition, &Error)| format!("{}: {reason}", named(tp));
     refused.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 

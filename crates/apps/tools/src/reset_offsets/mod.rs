@@ -82,15 +82,15 @@ impl Strategy {
             "to-offset" => Strategy::Offset(number()?),
             "shift-by" => Strategy::Shift(number()?),
             "to-datetime" => {
-                let time = times::datetime(text()?).map_err(|why| {
-                    let message = format!("java.text.ParseException: {why}");
+                let time = times::datetime(text()?).map_err(|reason| {
+                    let message = format!("java.text.ParseException: {reason}");
                     thrown("java.lang.RuntimeException", message)
                 });
                 Strategy::Time(time?)
             }
             "by-duration" => {
                 let class = "java.time.format.DateTimeParseException";
-                let ago = times::duration(text()?).map_err(|why| thrown(class, why))?;
+                let ago = times::duration(text()?).map_err(|reason| thrown(class, reason))?;
                 Strategy::Time(milena_client::now_millis().saturating_sub(ago))
             }
             "to-earliest" => Strategy::Earliest,
@@ -100,7 +100,7 @@ impl Strategy {
                 let path = text()?;
                 let text = connect::text(path);
                 let plans = text.and_then(|text| csv::parse(&text, single));
-                let plans = plans.map_err(|why| thrown("java.lang.RuntimeException", why))?;
+                let plans = plans.map_err(|reason| thrown("java.lang.RuntimeException", reason))?;
                 if plans
                     .values()
                     .flat_map(Plan::values)

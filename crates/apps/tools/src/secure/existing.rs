@@ -64,7 +64,7 @@ pub fn read(paths: &str, port: u16) -> Result<Vec<Member>, String> {
 
 impl Member {
     fn read(path: &Path, port: u16, earlier: &[Member]) -> Result<Member, String> {
-        let invalid = |why: String| format!("{}: {why}", path.display());
+        let invalid = |reason: String| format!("{}: {reason}", path.display());
         let properties = settings::read(path)?;
         let config = NodeConfig::from_properties(&settings::load(path)?);
         let (config, _) = config.map_err(|error| invalid(error.to_string()))?;

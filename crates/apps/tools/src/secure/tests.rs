@@ -66,7 +66,7 @@ fn invalid_node_hosts_are_rejected() {
         Ok(vec![9092, 9095, 9200])
     );
     assert_eq!(ports("a,b"), Ok(vec![9092, 9092]));
-    for (wrong, why) in [
+    for (wrong, reason) in [
         ("", "is empty"),
         ("a,localhost", "a different machine"),
         ("a:9092,a:9094", "overlap"),
@@ -75,7 +75,7 @@ fn invalid_node_hosts_are_rejected() {
         ("\"x", "neither"),
     ] {
         let told = ports(wrong).expect_err(wrong);
-        assert!(told.contains(why), "{told}");
+        assert!(told.contains(reason), "{told}");
     }
     assert!(user("a=b").is_err() && user("").is_err() && user("ops-1").is_ok());
 }
@@ -97,7 +97,7 @@ fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listener
     let shown = directory.display().to_string();
     let existing =
         |files: &[&str]| secure(&["--existing", &files.join(","), "--directory", &shown]);
-    for (files, why) in [
+    for (files, reason) in [
         (&[broker.as_str()][..], "lacks the file of voter 1"),
         (&[controller.as_str(), &controller], "given twice"),
         (
@@ -105,8 +105,8 @@ fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listener
             "ssl.keystore.type is set",
         ),
     ] {
-        let refused = existing(files).expect_err(why);
-        assert!(refused.contains(why) && !directory.exists(), "{refused}");
+        let refused = existing(files).expect_err(reason);
+        assert!(refused.contains(reason) && !directory.exists(), "{refused}");
     }
     assert_eq!(existing(&[&controller, &broker]), Ok(0));
     for (file, key, expected) in [

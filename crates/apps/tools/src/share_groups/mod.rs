@@ -154,7 +154,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
     let mut all_gone = true;
     for id in groups {
         let known = listed.iter().find(|group| group.id == *id);
-        let why = match known.map(|group| group.state.as_str()) {
+        let reason = match known.map(|group| group.state.as_str()) {
             None => {
                 let class = "org.apache.kafka.common.errors.GroupIdNotFoundException";
                 format!("{class}: Group '{id}' is not a share group.")
@@ -176,7 +176,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
             }
         };
         failed.push(format!(
-            "* Group '{id}' could not be deleted due to: {why}\n"
+            "* Group '{id}' could not be deleted due to: {reason}\n"
         ));
     }
     let deleted = deleted.join(", ");

@@ -59,9 +59,9 @@ pub async fn reset(
             commit(client, id, &plan).await?;
         }
         if let Err(error) = delete_topics(client, &internal).await {
-            let why = say::with_exception(&error);
+            let reason = say::with_exception(&error);
             out(format_args!(
-                "\nError: Deleting internal topics for group '{id}' failed due to {why}\n"
+                "\nError: Deleting internal topics for group '{id}' failed due to {reason}\n"
             ));
             done = false;
         }
@@ -134,7 +134,7 @@ pub async fn delete(
     let mut all_gone = true;
     for id in groups {
         let known = listed.iter().find(|group| group.id == *id);
-        let why = match known.map(|group| group.state.as_str()) {
+        let reason = match known.map(|group| group.state.as_str()) {
             None => format!(
                 "java.lang.IllegalArgumentException: Group '{id}' does not exist or is not a streams group."
             ),
@@ -156,7 +156,7 @@ pub async fn delete(
             }
         };
         failed.push(format!(
-            "* Group '{id}' could not be deleted due to: {why}\n"
+            "* Group '{id}' could not be deleted due to: {reason}\n"
         ));
     }
     let deleted = deleted.join("', '");
@@ -194,9 +194,9 @@ async fn delete_internal(client: &mut Client, groups: &BTreeMap<&String, Vec<Str
     let mut failed = String::new();
     for (id, topics) in groups {
         if let Err(error) = delete_topics(client, topics).await {
-            let why = say::with_exception(&error);
+            let reason = say::with_exception(&error);
             failed += &format!(
-                "* Internal topics of the streams group '{id}' could not be deleted due to: {why}\n"
+                "* Internal topics of the streams group '{id}' could not be deleted due to: {reason}\n"
             );
         }
     }

@@ -147,7 +147,7 @@ async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<b
 fn show_topology(group: &Group) -> bool {
     let id = &group.told.group_id;
     let status = group.told.topology_description_status;
-    let why = match &group.told.topology_description {
+    let reason = match &group.told.topology_description {
         Some(topology) if status == AVAILABLE => {
             out(nodes::text(topology) + "\n");
             return true;
@@ -159,6 +159,6 @@ fn show_topology(group: &Group) -> bool {
             "The broker failed to fetch the topology description for streams group '{id}'. See the broker logs for details."
         ),
     };
-    out(format_args!("\nError: {why}\n"));
+    out(format_args!("\nError: {reason}\n"));
     false
 }

@@ -72,7 +72,7 @@ pub(super) async fn describe(
         let mut response = connection.call(&request).await?;
         let state = response.transaction_states.pop();
         let state = state.ok_or_else(|| Error::refused(ErrorCode::UnknownServerError, None))?;
-        let why = format!(
+        let reason = format!(
             "DescribeTransactions request for transactionalId `{id}` failed {}",
             match ErrorCode::from_code(state.error_code) {
                 Some(ErrorCode::TransactionalIdNotFound) => "because the ID could not be found",
@@ -81,7 +81,7 @@ pub(super) async fn describe(
                 _ => "due to unexpected error",
             }
         );
-        Error::check(state.error_code, Some(&why))?;
+        Error::check(state.error_code, Some(&reason))?;
         Ok((node.id, state))
     });
     call.await
@@ -224,13 +224,13 @@ impl Abort {
             let topics = response.markers.iter().flat_map(|marker| &marker.topics);
             let result = topics.flat_map(|topic| &topic.partitions).next();
             let code = result.map_or(ErrorCode::UnknownServerError.code(), |r| r.error_code);
-            Error::check(code, Some(&self.why(code)))
+            Error::check(code, Some(&self.error_message(code)))
         });
         call.await.map_err(failed(&what))
     }
 
-    fn why(&self, code: i16) -> String {
-        let why = match ErrorCode::from_code(code) {
+    fn error_message(&self, code: i16) -> String {
+        let reason = match ErrorCode::from_code(code) {
             Some(ErrorCode::ClusterAuthorizationFailed) => {
                 "due to cluster authorization error".to_owned()
             }
@@ -244,7 +244,7 @@ impl Abort {
                 format!("due to unexpected error: {name}")
             }
         };
-        format!("WriteTxnMarkers request with {} failed {why}", self.shown())
+        format!("WriteTxnMarkers request with {} failed {reason}", self.shown())
     }
 }
 

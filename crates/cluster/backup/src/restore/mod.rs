@@ -107,8 +107,8 @@ impl Target {
     }
 }
 
-fn refuse<T>(why: impl Into<String>) -> Result<T, Error> {
-    Err(Error::Refused(why.into()))
+fn refuse<T>(reason: impl Into<String>) -> Result<T, Error> {
+    Err(Error::Refused(reason.into()))
 }
 
 /// Writes this node's part of the restored cluster to its empty directories. They are formatted last, so a node never
@@ -130,7 +130,7 @@ pub async fn restore(
     let quorum = quorum.map(|at| RestoredQuorum::new(config, &plan.image, ids[at]));
     let quorum = quorum
         .transpose()
-        .map_err(|why| Error::Refused(why.to_string()))?;
+        .map_err(|error| Error::Refused(error.to_string()))?;
     if !plan.findings.losses.is_empty() && !target.accepts_loss {
         return refuse(
             "records are lost: put the missing or damaged objects back, or restore the rest with --accept-loss",

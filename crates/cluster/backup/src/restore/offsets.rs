@@ -59,10 +59,10 @@ impl<'a> StoredOffsets<'a> {
             return Ok(());
         }
         let batch =
-            Batch::parse(batch.to_bytes()).map_err(|why| Error::corrupt(self.topic, why))?;
+            Batch::parse(batch.to_bytes()).map_err(|reason| Error::corrupt(self.topic, reason))?;
         let header = batch.header();
         for record in bounded_records(self.topic, &batch) {
-            let record = record.map_err(|why| Error::corrupt(self.topic, why))?;
+            let record = record.map_err(|error| Error::corrupt(self.topic, error))?;
             let Some(key) = record.key else { continue };
             if header.is_control() {
                 let pending = self

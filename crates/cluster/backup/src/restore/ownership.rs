@@ -125,7 +125,7 @@ impl Uploads {
     async fn read_piece(&mut self, storage: &RemoteStorage, key: &str) -> Result<(), Error> {
         let mut input = Input::open(storage, key).await?;
         while let Some(batch) = input.batch().await? {
-            let batch = Batch::parse(batch.to_bytes()).map_err(|why| Error::corrupt(key, why))?;
+            let batch = Batch::parse(batch.to_bytes()).map_err(|reason| Error::corrupt(key, reason))?;
             let values = bounded_records(catalog::TOPIC, &batch).flatten();
             for value in values.filter_map(|record| record.value) {
                 if let Ok(record) = MetadataRecord::decode(&value) {

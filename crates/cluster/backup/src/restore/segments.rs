@@ -150,7 +150,7 @@ async fn state_after(
         .index(segment, IndexKind::ProducerSnapshot)
         .await?
         .unwrap_or_default();
-    let corrupt = |why| Error::corrupt(&format!("of segment {}", segment.id.id), why);
+    let corrupt = |error| Error::corrupt(&format!("of segment {}", segment.id.id), error);
     let state = RemoteState::parse(segment.end_offset + 1, &epochs, &producers).map_err(corrupt)?;
     Ok((
         state,

@@ -199,22 +199,22 @@ async fn copy(
     to: Offset,
     blob: &mut BlobWriter,
 ) -> Result<(), Error> {
-    let failed = |why: &dyn std::fmt::Display| {
-        Error::Local(format!("cannot read {}: {why}", reader.partition()))
+    let failed = |error: &dyn std::fmt::Display| {
+        Error::Local(format!("cannot read {}: {error}", reader.partition()))
     };
     while from < to {
         let slice = reader
             .read(from, READ_BYTES, to, true)
-            .map_err(|why| match why {
+            .map_err(|error| match error {
                 ReadError::OutOfRange => failed(&"its records were deleted during the backup"),
-                ReadError::Corrupt(why) => failed(&why),
+                ReadError::Corrupt(error) => failed(&error),
                 ReadError::Fault(fault) => failed(&fault),
             })?;
         let Some(file) = slice.file.filter(|file| file.length > 0) else {
             break;
         };
-        let bytes = Bytes::from(file.read().map_err(|why| failed(&why))?);
-        let batches = check_replicated(bytes.clone()).map_err(|why| failed(&why))?;
+        let bytes = Bytes::from(file.read().map_err(|error| failed(&error))?);
+        let batches = check_replicated(bytes.clone()).map_err(|error| failed(&error))?;
         let next = batches.last().map(|last| last.header().next_offset());
         from = next
             .filter(|next| *next > from)

@@ -41,8 +41,8 @@ pub enum FormatError {
 }
 
 impl FormatError {
-    fn refuse<T>(why: impl Into<String>) -> Result<T, FormatError> {
-        Err(FormatError::Refused(why.into()))
+    fn refuse<T>(reason: impl Into<String>) -> Result<T, FormatError> {
+        Err(FormatError::Refused(reason.into()))
     }
 }
 
@@ -55,7 +55,7 @@ impl From<Fault> for FormatError {
 impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            FormatError::Refused(why) => f.write_str(why),
+            FormatError::Refused(reason) => f.write_str(reason),
             FormatError::Fault(fault) => fault.fmt(f),
         }
     }

@@ -55,8 +55,8 @@ impl From<Fault> for RecoveryError {
     }
 }
 
-fn refuse<T>(why: impl Into<String>) -> Result<T, RecoveryError> {
-    Err(RecoveryError::Refused(why.into()))
+fn refuse<T>(reason: impl Into<String>) -> Result<T, RecoveryError> {
+    Err(RecoveryError::Refused(reason.into()))
 }
 
 fn lock(disk: &dyn Disk, log_dir: &Path) -> Result<Box<dyn DirLock>, RecoveryError> {

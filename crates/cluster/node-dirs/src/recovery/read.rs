@@ -79,8 +79,8 @@ impl Reader {
             Ok(())
         })?;
         if damage.is_some() || !is_complete {
-            let why = damage.unwrap_or_else(|| format!("{} has no footer", path.display()));
-            return Err(corrupt(format!("the latest snapshot is damaged: {why}")));
+            let reason = damage.unwrap_or_else(|| format!("{} has no footer", path.display()));
+            return Err(corrupt(format!("the latest snapshot is damaged: {reason}")));
         }
         self.loader = Loader::new(image);
         self.contents.end = id;
@@ -176,6 +176,6 @@ fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
     records.map_err(corrupt)
 }
 
-pub(super) fn corrupt(why: impl ToString) -> Fault {
-    Fault::corrupt(why.to_string())
+pub(super) fn corrupt(reason: impl ToString) -> Fault {
+    Fault::corrupt(reason.to_string())
 }

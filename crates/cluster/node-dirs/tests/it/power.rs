@@ -45,7 +45,7 @@ fn formatting_survives_power_cuts() {
             let crashed = format_it(&sim, 1).is_err();
             sim.power_cut();
             // A directory is either completely formatted or can be formatted again.
-            format_it(&sim, 2).unwrap_or_else(|why| panic!("{point}: {why}"));
+            format_it(&sim, 2).unwrap_or_else(|reason| panic!("{point}: {reason}"));
             let replica = Replica::open(&disk_of(&sim), Path::new(DIR), 1 << 20, at(0));
             let replica = replica.unwrap_or_else(|fault| panic!("{point}: {fault}"));
             assert!(crashed, "{point} of {changes}");

@@ -37,8 +37,8 @@ const KRAFT_VERSION: &str = "kraft.version";
 /// The error code and Kafka's message for a rejected request.
 type VoterRefusal = (ErrorCode, Option<String>);
 
-fn because(code: ErrorCode, why: impl Into<String>) -> VoterRefusal {
-    (code, Some(why.into()))
+fn because(code: ErrorCode, reason: impl Into<String>) -> VoterRefusal {
+    (code, Some(reason.into()))
 }
 
 impl Raft {
@@ -55,17 +55,17 @@ impl Raft {
         });
         let (voter, peer) = match checked {
             Ok(checked) => checked,
-            Err((code, why)) => {
-                let response = RaftResponse::AddRaftVoter(added(code, why));
+            Err((code, reason)) => {
+                let response = RaftResponse::AddRaftVoter(added(code, reason));
                 return out.push(Effect::Respond { token, response });
             }
         };
         if !self.peers.is_ready(peer.id, now.mono) {
-            let why = format!(
+            let reason = format!(
                 "New voter {} is not ready to receive requests",
                 voter.key.text()
             );
-            let response = RaftResponse::AddRaftVoter(added(ErrorCode::RequestTimedOut, Some(why)));
+            let response = RaftResponse::AddRaftVoter(added(ErrorCode::RequestTimedOut, Some(reason)));
             return out.push(Effect::Respond { token, response });
         }
         self.send(peer, |_| api_versions_request(), now, out);
@@ -85,8 +85,8 @@ impl Raft {
         self.check_cluster_and_leader(request.cluster_id.as_deref())?;
         let key = ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id);
         if request.voter_id < 0 || key.directory.is_none() {
-            let why = "Add voter request didn't include a valid voter";
-            return Err(because(ErrorCode::InvalidRequest, why));
+            let reason = "Add voter request didn't include a valid voter";
+            return Err(because(ErrorCode::InvalidRequest, reason));
         }
         let listeners = request.listeners.iter();
         let endpoints = listeners.map(|l| endpoint(l.name.as_str(), l.host.as_str(), l.port));
@@ -96,21 +96,21 @@ impl Raft {
             kraft_versions: (0, 0),
         };
         let Some(peer) = self.peer_of(&voter) else {
-            let why = format!(
+            let reason = format!(
                 "Add voter request didn't include the endpoint ({}) for the default listener ListenerName({})",
                 endpoints_text(&voter.endpoints),
                 self.config.listener
             );
-            return Err(because(ErrorCode::InvalidRequest, why));
+            return Err(because(ErrorCode::InvalidRequest, reason));
         };
         let voters = self.changeable("adding")?;
         if voters.get(key.id).is_some() {
-            let why = format!(
+            let reason = format!(
                 "The voter id for {} is already part of the set of voters {}.",
                 key.text(),
                 voters.keys_text()
             );
-            return Err(because(ErrorCode::DuplicateVoter, why));
+            return Err(because(ErrorCode::DuplicateVoter, reason));
         }
         Ok((voter, peer))
     }
@@ -133,8 +133,8 @@ impl Raft {
             && let Role::Leader(leader) = &mut self.role
             && !leader.pair_candidate(key, window, now.mono)
         {
-            let why = "The number of voters stays odd until a second controller requests to join";
-            return Err(because(ErrorCode::RequestTimedOut, why));
+            let reason = "The number of voters stays odd until a second controller requests to join";
+            return Err(because(ErrorCode::RequestTimedOut, reason));
         }
         Ok(())
     }
@@ -142,12 +142,12 @@ impl Raft {
     /// Checks that the request is for this cluster, and that this node leads.
     fn check_cluster_and_leader(&self, cluster: Option<&str>) -> Result<(), VoterRefusal> {
         if let Err(code) = self.check_cluster(cluster) {
-            let why = format!(
+            let reason = format!(
                 "The given id \"{}\" doesn't match the cluster id \"{}\"",
                 cluster.unwrap_or_default(),
                 self.config.cluster_id
             );
-            return Err(because(code, why));
+            return Err(because(code, reason));
         }
         match &self.role {
             Role::Leader(_) => Ok(()),
@@ -157,25 +157,25 @@ impl Raft {
 
     /// The voter set, if it can change now.
     pub(super) fn changeable(&self, what: &str) -> Result<&VoterSet, VoterRefusal> {
-        let late = |why: String| because(ErrorCode::RequestTimedOut, why);
+        let late = |reason: String| because(ErrorCode::RequestTimedOut, reason);
         let Role::Leader(leader) = &self.role else {
             return Err((ErrorCode::NotLeaderOrFollower, None));
         };
         if leader.change.is_some() {
-            let why =
+            let reason =
                 "Request timed out waiting for leader to handle previous voter change request";
-            return Err(late(why.to_owned()));
+            return Err(late(reason.to_owned()));
         }
         let Some(high_watermark) = leader.high_watermark else {
-            let why = "Request timed out waiting for leader to establish HWM and fence previous voter changes";
-            return Err(late(why.to_owned()));
+            let reason = "Request timed out waiting for leader to establish HWM and fence previous voter changes";
+            return Err(late(reason.to_owned()));
         };
         let version = self.control.kraft_version();
         if version == 0 {
-            let why = format!(
+            let reason = format!(
                 "Cluster doesn't support {what} voter because the {KRAFT_VERSION} feature is {version}"
             );
-            return Err(because(ErrorCode::UnsupportedVersion, why));
+            return Err(because(ErrorCode::UnsupportedVersion, reason));
         }
         match self.control.voters_offset() {
             Some(offset) if offset < high_watermark => Ok(self.control.voters()),
@@ -220,8 +220,8 @@ impl Raft {
                 }
                 Ok(true)
             }
-            Err((code, why)) => {
-                change.respond(code, why, out);
+            Err((code, reason)) => {
+                change.respond(code, reason, out);
                 Ok(response.error_code == 0)
             }
         }
@@ -239,26 +239,26 @@ impl Raft {
         };
         let key = voter.key.text();
         if response.error_code != 0 {
-            let why = format!(
+            let reason = format!(
                 "Aborted add voter operation for {key} since API_VERSIONS returned the error code {}",
                 response.error_code
             );
-            return Err(because(ErrorCode::RequestTimedOut, why));
+            return Err(because(ErrorCode::RequestTimedOut, reason));
         }
         let mut features = response.supported_features.iter();
         let feature = features.find(|feature| &*feature.name == KRAFT_VERSION);
         let range = feature.map_or((0, 0), |f| (f.min_version, f.max_version));
         let version = self.control.kraft_version();
         if version < range.0 || version > range.1 {
-            let why = format!(
+            let reason = format!(
                 "Aborted add voter operation for {key} since the {KRAFT_VERSION} range (min: {}, max: {}) doesn't support the finalized version {version}",
                 range.0, range.1
             );
-            return Err(because(ErrorCode::InvalidRequest, why));
+            return Err(because(ErrorCode::InvalidRequest, reason));
         }
         if !leader.is_caught_up(voter.key, now.mono) {
-            let why = format!("Aborted add voter operation for {key} since it is lagging behind");
-            return Err(because(ErrorCode::RequestTimedOut, why));
+            let reason = format!("Aborted add voter operation for {key} since it is lagging behind");
+            return Err(because(ErrorCode::RequestTimedOut, reason));
         }
         let mut voter = voter.clone();
         voter.kraft_versions = range;
@@ -276,8 +276,8 @@ impl Raft {
                 && matches!(&change.kind, ChangeKind::Add(voter) if voter.key.id == from)
         });
         if let Some(mut change) = change {
-            let why = format!("Aborted add voter operation since voter {from} can't be reached");
-            change.respond(ErrorCode::RequestTimedOut, Some(why), out);
+            let reason = format!("Aborted add voter operation since voter {from} can't be reached");
+            change.respond(ErrorCode::RequestTimedOut, Some(reason), out);
         }
     }
 
@@ -290,8 +290,8 @@ impl Raft {
     ) -> Result<(), Fault> {
         let voters = match self.voters_without(request) {
             Ok(voters) => voters,
-            Err((code, why)) => {
-                let response = RaftResponse::RemoveRaftVoter(removed(code, why));
+            Err((code, reason)) => {
+                let response = RaftResponse::RemoveRaftVoter(removed(code, reason));
                 out.push(Effect::Respond { token, response });
                 return Ok(());
             }
@@ -314,17 +314,17 @@ impl Raft {
         self.check_cluster_and_leader(request.cluster_id.as_deref())?;
         let key = ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id);
         if request.voter_id < 0 || key.directory.is_none() {
-            let why = "Remove voter request didn't include a valid voter";
-            return Err(because(ErrorCode::InvalidRequest, why));
+            let reason = "Remove voter request didn't include a valid voter";
+            return Err(because(ErrorCode::InvalidRequest, reason));
         }
         let voters = self.changeable("removing")?;
         voters.with_removed(key).ok_or_else(|| {
-            let why = format!(
+            let reason = format!(
                 "Cannot remove voter {} from the set of voters {}",
                 key.text(),
                 voters.keys_text()
             );
-            because(ErrorCode::VoterNotFound, why)
+            because(ErrorCode::VoterNotFound, reason)
         })
     }
 

@@ -40,8 +40,8 @@ impl Raft {
             return Ok(None);
         }
         let batches = check_replicated(self.log.read(end - 1, 1)?);
-        let batches = batches.map_err(|why| {
-            Fault::corrupt(format!("the metadata log's last batch is broken: {why}"))
+        let batches = batches.map_err(|reason| {
+            Fault::corrupt(format!("the metadata log's last batch is broken: {reason}"))
         })?;
         Ok(batches.into_iter().next_back())
     }

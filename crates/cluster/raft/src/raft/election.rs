@@ -455,8 +455,8 @@ impl Raft {
     }
 
     /// A voter without KIP-996 does not support pre-votes, so its pre-vote is treated as granted.
-    pub(super) fn on_vote_failed(&mut self, from: BrokerId, why: CallError) {
-        if let (Role::Prospective(role), CallError::UnsupportedVersion) = (&mut self.role, why) {
+    pub(super) fn on_vote_failed(&mut self, from: BrokerId, reason: CallError) {
+        if let (Role::Prospective(role), CallError::UnsupportedVersion) = (&mut self.role, reason) {
             role.granted.insert(from);
         }
     }

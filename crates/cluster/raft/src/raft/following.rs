@@ -169,7 +169,7 @@ impl Raft {
 
     /// Handles a failed request to the leader. A refused connection means that its process has exited, so this replica
     /// does not wait for its fetch timeout. The other voters grant a pre-vote only once they have also lost the leader.
-    pub(super) fn on_leader_call_failed(&mut self, from: BrokerId, why: CallError, now: Now) {
+    pub(super) fn on_leader_call_failed(&mut self, from: BrokerId, reason: CallError, now: Now) {
         let Role::Follower(role) = &mut self.role else {
             return;
         };
@@ -178,7 +178,7 @@ impl Raft {
         }
         // The leader may restart with a different log.
         role.last_batch_matches = false;
-        if role.has_fetched && why == CallError::Refused {
+        if role.has_fetched && reason == CallError::Refused {
             role.given_up_until = Some(role.fetch_at);
             role.fetch_at = role.fetch_at.min(now.mono);
         }

@@ -89,9 +89,9 @@ impl Raft {
                 self.on_change_response(response.error_code, ErrorCode::VoterNotFound, now)
             }
             Ok(RaftResponse::UpdateRaftVoter(response)) => self.on_updated(&response, now, out)?,
-            Err(why) => {
-                self.on_vote_failed(from, why);
-                self.on_leader_call_failed(from, why, now);
+            Err(reason) => {
+                self.on_vote_failed(from, reason);
+                self.on_leader_call_failed(from, reason, now);
                 self.on_new_voter_unreachable(from, out);
                 self.on_endpoint_checked(from, false, now, out)?;
                 true

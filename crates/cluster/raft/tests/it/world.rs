@@ -479,14 +479,14 @@ impl World {
     }
 
     fn respond_to_client(&mut self, id: i32, response: RaftResponse) {
-        let (what, code, why) = match response {
+        let (what, code, reason) = match response {
             RaftResponse::AddRaftVoter(r) => ("add-voter", r.error_code, r.error_message),
             RaftResponse::RemoveRaftVoter(r) => ("remove-voter", r.error_code, r.error_message),
             other => panic!("answered twice: {other:?}"),
         };
         let code = ErrorCode::from_code(code).unwrap();
-        let why = why.unwrap_or_default();
-        self.note(id, format!("{what} {code:?} {why}").trim_end());
+        let reason = reason.unwrap_or_default();
+        self.note(id, format!("{what} {code:?} {reason}").trim_end());
     }
 
     fn add_voter(&mut self, leader: i32, id: i32) {
@@ -680,7 +680,7 @@ impl World {
         let mut effects = Vec::new();
         match raft.append(epoch, &values, now, &mut effects) {
             Ok(at) => self.note(id, &format!("appended {}-{}", at.first, at.last)),
-            Err(why) => self.note(id, &format!("not appended: {why:?}")),
+            Err(reason) => self.note(id, &format!("not appended: {reason:?}")),
         }
         self.carry_out(id, effects);
     }
@@ -702,7 +702,7 @@ impl World {
                 self.event(id, Event::SnapshotFrozen(at));
                 self.note(id, &format!("snapshot {at}"));
             }
-            Err(why) => self.note(id, &format!("no snapshot {at}: {why:?}")),
+            Err(reason) => self.note(id, &format!("no snapshot {at}: {reason:?}")),
         }
     }
 

@@ -142,7 +142,7 @@ fn broker_value(
 ) -> Option<String> {
     if known.is_sensitive() {
         let decoded = password::decode(&value, &options.password_secrets);
-        let decoded = decoded.map_err(|why| format!("{key} in {path}: {why}"));
+        let decoded = decoded.map_err(|reason| format!("{key} in {path}: {reason}"));
         return found.or_stop(decoded);
     }
     if known.parse(&value).is_err() {

@@ -97,7 +97,7 @@ impl Findings {
     }
 
     fn or_stop<T>(&mut self, read: Result<T, String>) -> Option<T> {
-        read.map_err(|why| self.stops.push(why)).ok()
+        read.map_err(|reason| self.stops.push(reason)).ok()
     }
 }
 

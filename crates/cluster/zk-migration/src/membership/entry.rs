@@ -79,9 +79,9 @@ impl fmt::Display for MembershipError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MembershipError::Unheard(code) => code.fmt(f),
-            MembershipError::Waits(why)
-            | MembershipError::Left(why)
-            | MembershipError::Refused(why) => f.write_str(why),
+            MembershipError::Waits(reason)
+            | MembershipError::Left(reason)
+            | MembershipError::Refused(reason) => f.write_str(reason),
         }
     }
 }
@@ -223,12 +223,12 @@ pub(super) fn join(
     }
     let controllers = read_running(tree)?;
     if controllers.is_empty() {
-        let why =
+        let reason =
             format!("it belongs to cluster {id}, and none of that cluster's nodes is running");
         return Err(match cluster.state {
-            State::Left => MembershipError::Left(why),
+            State::Left => MembershipError::Left(reason),
             _ => MembershipError::Waits(format!(
-                "{why}. If their disks are lost, set zookeeper.forget.cluster={id} to create a new cluster"
+                "{reason}. If their disks are lost, set zookeeper.forget.cluster={id} to create a new cluster"
             )),
         });
     }

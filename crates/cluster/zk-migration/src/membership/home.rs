@@ -35,8 +35,8 @@ pub struct NodeStorage {
     pub taken_over: Option<Arc<MigratedMetadata>>,
 }
 
-pub(super) fn refused(why: impl std::fmt::Display) -> MembershipError {
-    MembershipError::Refused(why.to_string())
+pub(super) fn refused(reason: impl std::fmt::Display) -> MembershipError {
+    MembershipError::Refused(reason.to_string())
 }
 
 impl NodeStorage {
@@ -211,7 +211,7 @@ impl NodeStorage {
         let others = member
             .appear(tree, now.wall.0)
             .map_err(|trouble| match trouble {
-                MembershipError::Refused(why) => MembershipError::Waits(why),
+                MembershipError::Refused(reason) => MembershipError::Waits(reason),
                 other => other,
             })?;
         self.own.founding = None;

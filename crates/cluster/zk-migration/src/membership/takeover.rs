@@ -79,13 +79,13 @@ pub(super) fn cluster_of(
 
 /// Rejects a ZooKeeper that belongs to another cluster, has lost its state, or is addressed with the wrong chroot.
 pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(), MembershipError> {
-    let why = match read_cluster_id(tree)? {
+    let reason = match read_cluster_id(tree)? {
         Some(known) if known == cluster_id => return Ok(()),
         Some(other) => format!("it belongs to cluster {other}"),
         None => "it knows of no cluster".to_owned(),
     };
     Err(MembershipError::Refused(format!(
-        "{why}, and the data here belongs to cluster {cluster_id}. Nothing was changed. Set zookeeper.connect to \
+        "{reason}, and the data here belongs to cluster {cluster_id}. Nothing was changed. Set zookeeper.connect to \
          the ZooKeeper and path that its brokers used; if ZooKeeper has lost its data, restore that first"
     )))
 }

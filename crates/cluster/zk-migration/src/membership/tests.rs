@@ -79,7 +79,7 @@ impl Machine {
         for _ in 0..5 {
             match self.boot(&mut Visitor::new(zookeeper)) {
                 Ok(member) => return member,
-                Err(why) => last = Some(why),
+                Err(reason) => last = Some(reason),
             }
         }
         panic!("node {} is not let in: {last:?}", self.seed);
@@ -163,7 +163,7 @@ fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: 
     let members = members
         .into_iter()
         .collect::<Result<Vec<Member>, MembershipError>>();
-    let members = members.unwrap_or_else(|why| panic!("{what}: {why}"));
+    let members = members.unwrap_or_else(|reason| panic!("{what}: {reason}"));
     assert_eq!(clusters(&members).len(), 1, "{what}: {members:?}");
     assert_ne!(members[0].node, members[1].node, "{what}");
 }
@@ -252,11 +252,11 @@ fn a_node_of_another_cluster_is_rejected() {
     let known = first.run(&here).cluster_id;
     let other = stranger.run(&elsewhere).cluster_id;
     let refused = stranger.boot(&mut Visitor::new(&here));
-    let Err(MembershipError::Refused(why)) = refused else {
+    let Err(MembershipError::Refused(reason)) = refused else {
         panic!("{refused:?}");
     };
-    assert!(why.contains(&known) && why.contains(&other), "{why}");
-    assert!(why.contains("zookeeper.connect"), "{why}");
+    assert!(reason.contains(&known) && reason.contains(&other), "{reason}");
+    assert!(reason.contains("zookeeper.connect"), "{reason}");
     // An existing member restores the znodes after ZooKeeper has lost its data.
     here.borrow_mut().forget();
     assert_eq!(first.run(&here).cluster_id, known);
@@ -274,7 +274,7 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     let newcomer = Machine::new(4);
     let early = newcomer.boot(&mut Visitor::new(&zookeeper));
     assert!(
-        matches!(&early, Err(MembershipError::Waits(why)) if why.contains("list of broker ids")),
+        matches!(&early, Err(MembershipError::Waits(reason)) if reason.contains("list of broker ids")),
         "{early:?}"
     );
     let with_id = Machine {
@@ -300,10 +300,10 @@ fn an_apache_kafka_tree_is_not_modified() {
         .expect("it is made");
     let before = zookeeper.borrow().listed();
     let waits = Machine::new(1).boot(&mut Visitor::new(&zookeeper));
-    let Err(MembershipError::Waits(why)) = waits else {
+    let Err(MembershipError::Waits(reason)) = waits else {
         panic!("{waits:?}");
     };
-    assert!(why.contains("264ArAIOSASfhPoEOzGEVA"), "{why}");
+    assert!(reason.contains("264ArAIOSASfhPoEOzGEVA"), "{reason}");
     assert_eq!(zookeeper.borrow().listed(), before);
 }
 
@@ -319,7 +319,7 @@ fn node_ids_are_unique() {
     assert_eq!(first.boot(&mut visitor).expect("it founds").node, 7);
     let refused = with_id(2).boot(&mut Visitor::new(&zookeeper));
     assert!(
-        matches!(&refused, Err(MembershipError::Waits(why)) if why.contains("broker.id")),
+        matches!(&refused, Err(MembershipError::Waits(reason)) if reason.contains("broker.id")),
         "{refused:?}"
     );
     // A restarted node replaces the registration of its previous session.
@@ -337,7 +337,7 @@ fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
     let waits = newcomer.boot(&mut Visitor::new(&zookeeper));
     let remedy = format!("zookeeper.forget.cluster={}", lost.cluster_id);
     assert!(
-        matches!(&waits, Err(MembershipError::Waits(why)) if why.contains(&remedy)),
+        matches!(&waits, Err(MembershipError::Waits(reason)) if reason.contains(&remedy)),
         "{waits:?}"
     );
     let newcomer = Machine {

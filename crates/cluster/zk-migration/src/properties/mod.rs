@@ -159,8 +159,8 @@ impl ZooKeeperStart {
         };
         let node: i32 = number(properties, key, -1, &mut problems);
         if node < 0 && set("broker.id.generation.enable") == Some("false") {
-            let why = "if broker.id.generation.enable is false, a broker needs an id of 0 or more";
-            problems.push(problem(key, &node.to_string(), why));
+            let reason = "if broker.id.generation.enable is false, a broker needs an id of 0 or more";
+            problems.push(problem(key, &node.to_string(), reason));
         }
         if !problems.is_empty() {
             return Err(ConfigError { problems });

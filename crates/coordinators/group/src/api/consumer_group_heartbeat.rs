@@ -23,8 +23,8 @@ impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let assignors = &shared.config.consumer.assignors;
-        if let Err((code, why)) = check(&self, context.api_version, assignors) {
-            return dispatcher.respond(to, refusal(code, Some(why)));
+        if let Err((code, reason)) = check(&self, context.api_version, assignors) {
+            return dispatcher.respond(to, refusal(code, Some(reason)));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -107,8 +107,8 @@ fn check(
     version: i16,
     assignors: &[Assignor],
 ) -> Result<(), (ErrorCode, String)> {
-    if let Some(why) = what_is_wrong(request, version) {
-        return Err((ErrorCode::InvalidRequest, why.into()));
+    if let Some(reason) = what_is_wrong(request, version) {
+        return Err((ErrorCode::InvalidRequest, reason.into()));
     }
     let requested = request.server_assignor.as_deref();
     let known = |name: &str| assignors.iter().any(|assignor| assignor.name() == name);
@@ -116,9 +116,9 @@ fn check(
         Some(name) if !known(name) => {
             let names: Vec<&str> = assignors.iter().map(|assignor| assignor.name()).collect();
             let names = names.join(", ");
-            let why =
+            let reason =
                 format!("ServerAssignor {name} is not supported. Supported assignors: {names}.");
-            Err((ErrorCode::UnsupportedAssignor, why))
+            Err((ErrorCode::UnsupportedAssignor, reason))
         }
         _ => Ok(()),
     }

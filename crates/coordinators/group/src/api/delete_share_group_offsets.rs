@@ -74,11 +74,11 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
 }
 
 fn unknown(topic_name: Str, exists: bool) -> DeleteShareGroupOffsetsResponseTopic {
-    let why = "The group has no offsets in this topic.";
+    let reason = "The group has no offsets in this topic.";
     DeleteShareGroupOffsetsResponseTopic {
         topic_name,
         error_code: ErrorCode::UnknownTopicOrPartition.code(),
-        error_message: exists.then(|| why.into()),
+        error_message: exists.then(|| reason.into()),
         ..Default::default()
     }
 }

@@ -73,7 +73,7 @@ impl ShardOperation<GroupShard> for Describe {
 }
 
 impl Describe {
-    fn dead(self, why: &str) -> DescribedGroup {
+    fn dead(self, reason: &str) -> DescribedGroup {
         let dead = DescribedGroup {
             group_state: DEAD.into(),
             ..Default::default()
@@ -86,7 +86,7 @@ impl Describe {
         }
         DescribedGroup {
             error_code: ErrorCode::GroupIdNotFound.code(),
-            error_message: Some(Str::from(format!("Group {} {why}.", self.id))),
+            error_message: Some(Str::from(format!("Group {} {reason}.", self.id))),
             group_id: self.id,
             ..dead
         }

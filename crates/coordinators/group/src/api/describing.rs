@@ -22,7 +22,7 @@ pub(super) struct Describe<F> {
 /// A group's entry in a describe response.
 pub(super) trait Described: Failable + Send + 'static {
     /// The entry for a group that cannot be described.
-    fn missing(group_id: Str, error: ErrorCode, why: Option<Str>) -> Self;
+    fn missing(group_id: Str, error: ErrorCode, reason: Option<Str>) -> Self;
 }
 
 macro_rules! described {
@@ -55,12 +55,12 @@ where
             Some(group) => group,
             None if id.is_empty() => D::missing(id, ErrorCode::InvalidGroupId, None),
             None => {
-                let why = if committed.groups.contains(&id) {
+                let reason = if committed.groups.contains(&id) {
                     format!("Group {id} is not a {kind} group.")
                 } else {
                     format!("Group {id} not found.")
                 };
-                D::missing(id, ErrorCode::GroupIdNotFound, Some(why.into()))
+                D::missing(id, ErrorCode::GroupIdNotFound, Some(reason.into()))
             }
         };
         context.reply(ticket, described);

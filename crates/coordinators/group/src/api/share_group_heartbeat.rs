@@ -23,8 +23,8 @@ impl Request<GroupShard> for ShareGroupHeartbeatRequest {
         if !dispatcher.shared().topics.share_protocol() {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
-        if let Some(why) = what_is_wrong(&self) {
-            let response = refusal(ErrorCode::InvalidRequest, Some(why.into()));
+        if let Some(reason) = what_is_wrong(&self) {
+            let response = refusal(ErrorCode::InvalidRequest, Some(reason.into()));
             return dispatcher.respond(to, response);
         }
         let shard = dispatcher.shard_of(&self.group_id);
@@ -113,8 +113,8 @@ impl Heartbeat {
         let id = &self.request.member_id;
         let group = shard.share_group_for(&self.request.group_id, false)?;
         let Some(member) = group.members.get(id) else {
-            let why = format!("Member {id} is not a member of group {}.", group.id);
-            return refuse(ErrorCode::UnknownMemberId, why);
+            let reason = format!("Member {id} is not a member of group {}.", group.id);
+            return refuse(ErrorCode::UnknownMemberId, reason);
         };
         tracing::debug!(group = %group.id, member = %id, "member leaves the share group");
         let write = shard.share.remove(&group, member, context);

@@ -23,9 +23,9 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
             let refused = self.refusal(ErrorCode::UnsupportedVersion);
             return dispatcher.respond(to, refused);
         }
-        if let Some(why) = what_is_wrong(&self) {
+        if let Some(reason) = what_is_wrong(&self) {
             let code = ErrorCode::InvalidRequest;
-            return dispatcher.respond(to, StreamsHeartbeat::refusal(code, Some(why.into())));
+            return dispatcher.respond(to, StreamsHeartbeat::refusal(code, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {

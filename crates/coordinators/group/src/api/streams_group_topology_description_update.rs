@@ -29,8 +29,8 @@ impl Request<GroupShard> for StreamsGroupTopologyDescriptionUpdateRequest {
             _ if is_empty(&self.group_id) => Some("GroupId can't be empty."),
             _ => None,
         };
-        if let Some(why) = wrong {
-            return dispatcher.respond(to, build_response(ErrorCode::InvalidRequest, Some(why.into())));
+        if let Some(reason) = wrong {
+            return dispatcher.respond(to, build_response(ErrorCode::InvalidRequest, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         dispatcher.dispatch(to, shard, self, now);
@@ -74,8 +74,8 @@ fn record(
     request: &StreamsGroupTopologyDescriptionUpdateRequest,
 ) -> Result<GroupRecord, Refusal> {
     let Some(group) = shard.streams_group(&request.group_id) else {
-        let why = format!("Streams group {} not found.", request.group_id);
-        return refuse(ErrorCode::GroupIdNotFound, why);
+        let reason = format!("Streams group {} not found.", request.group_id);
+        return refuse(ErrorCode::GroupIdNotFound, reason);
     };
     shard.streaming.keep_description(&group, request)
 }

@@ -141,9 +141,9 @@ impl ConsumerGroups {
 fn check(regex: &str) -> Result<(), Refusal> {
     match Regex::parse(regex) {
         Ok(_) => Ok(()),
-        Err(why) => refuse(
+        Err(reason) => refuse(
             ErrorCode::InvalidRegularExpression,
-            format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {why}."),
+            format!("SubscribedTopicRegex `{regex}` is not a valid regular expression: {reason}."),
         ),
     }
 }
@@ -155,8 +155,8 @@ fn matching(regex: &str, names: &[Str]) -> BTreeSet<Str> {
             let matching = names.iter().filter(|name| regex.matches(name));
             matching.cloned().collect()
         }
-        Err(why) => {
-            tracing::error!(regex, "failed to parse a regular expression: {why}");
+        Err(reason) => {
+            tracing::error!(regex, "failed to parse a regular expression: {reason}");
             BTreeSet::new()
         }
     }

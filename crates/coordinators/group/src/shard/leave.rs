@@ -63,7 +63,7 @@ impl GroupShard {
             };
             match self.downgrade(&downgrade, Vec::new(), context) {
                 Ok(write) => return write,
-                Err(refusal) => tracing::warn!(group = %group.id, why = refusal.message),
+                Err(refusal) => tracing::warn!(group = %group.id, "why" = refusal.message),
             }
         }
         let write = self.consumer.fence(group, &members, context);
@@ -75,12 +75,12 @@ impl GroupShard {
         &mut self,
         group_id: &Str,
         member_id: &Str,
-        why: &str,
+        reason: &str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let group = self.consumer_group(group_id)?;
         let member = group.member(member_id)?.clone();
-        tracing::info!(group = %group_id, member = %member_id, "member is fenced: {why}");
+        tracing::info!(group = %group_id, member = %member_id, "member is fenced: {reason}");
         Some(self.fence(&group, vec![member], context))
     }
 

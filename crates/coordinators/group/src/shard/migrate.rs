@@ -60,8 +60,8 @@ impl GroupShard {
                 );
             }
             Some(_) => {
-                let why = format!("Group {id} is not a consumer group.");
-                return refuse(ErrorCode::GroupIdNotFound, why);
+                let reason = format!("Group {id} is not a consumer group.");
+                return refuse(ErrorCode::GroupIdNotFound, reason);
             }
         };
         Ok(Change {
@@ -75,13 +75,13 @@ impl GroupShard {
     /// # Errors
     /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
     pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<Change, Refusal> {
-        let no = |why: &str| {
-            let why = format!(
-                "Cannot upgrade classic group {} to consumer group because {why}.",
+        let no = |reason: &str| {
+            let reason = format!(
+                "Cannot upgrade classic group {} to consumer group because {reason}.",
                 classic.id
             );
-            tracing::info!("{why}");
-            refuse(ErrorCode::GroupIdNotFound, why)
+            tracing::info!("{reason}");
+            refuse(ErrorCode::GroupIdNotFound, reason)
         };
         let members_max = usize::try_from(self.config.consumer.members_max).unwrap_or(0);
         if !self.config.consumer.migration.upgrades() {
@@ -202,11 +202,11 @@ impl GroupShard {
         let group = change.group;
         let classic = classic_of(change, &*self.topics, context);
         let Ok(classic) = classic else {
-            let why = format!(
+            let reason = format!(
                 "Cannot downgrade the consumer group {}: a subscription is malformed.",
                 group.id
             );
-            return refuse(ErrorCode::GroupIdNotFound, why);
+            return refuse(ErrorCode::GroupIdNotFound, reason);
         };
         reached("a consumer group becomes a classic group");
         tracing::info!(group = %group.id, "converting a consumer group to a classic group");

@@ -29,8 +29,8 @@ impl GroupShard {
         match self.shares.get(id) {
             Some(group) => Ok(group.clone()),
             None if self.groups.contains_key(id) => {
-                let why = format!("Group {id} is not a share group.");
-                refuse(ErrorCode::GroupIdNotFound, why)
+                let reason = format!("Group {id} is not a share group.");
+                refuse(ErrorCode::GroupIdNotFound, reason)
             }
             None if makes => Ok(Arc::new(ShareGroup::new(id.detached()))),
             None => refuse(

@@ -44,8 +44,8 @@ impl GroupShard {
                 format!("Streams group {id} not found."),
             ),
             Some(_) => {
-                let why = format!("Group {id} is not a streams group.");
-                refuse(ErrorCode::GroupIdNotFound, why)
+                let reason = format!("Group {id} is not a streams group.");
+                refuse(ErrorCode::GroupIdNotFound, reason)
             }
         }
     }

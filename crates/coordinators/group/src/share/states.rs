@@ -216,8 +216,8 @@ impl ShareGroups {
             Then::Initialized => {
                 for (partition, result) in &told.results {
                     if let Err(error) = result {
-                        let (group, why) = (&group.id, error.name());
-                        tracing::warn!(%group, %partition, "a share partition has no state yet: {why}");
+                        let (group, reason) = (&group.id, error.name());
+                        tracing::warn!(%group, %partition, "a share partition has no state yet: {reason}");
                     }
                 }
                 Some(Write::new(vec![

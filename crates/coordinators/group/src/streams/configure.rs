@@ -71,7 +71,7 @@ pub(crate) fn configure(
     };
     match configuring.configure(&mut configured) {
         Ok(()) => Ok(configured),
-        Err(Wrong::Topology(why)) => refuse(ErrorCode::StreamsInvalidTopology, why),
+        Err(Wrong::Topology(reason)) => refuse(ErrorCode::StreamsInvalidTopology, reason),
         Err(Wrong::Topics(trouble)) => Ok(Configured {
             subtopologies: BTreeMap::new(),
             missing: Vec::new(),
@@ -111,8 +111,8 @@ impl<'a> Configuring<'a> {
         configured.missing = self.missing_topics()?;
         if !configured.missing.is_empty() {
             let names: Vec<Str> = configured.missing.iter().map(|t| t.name.clone()).collect();
-            let why = format!("Internal topics are missing: {}", some_of(names.iter()));
-            configured.trouble = Some(StatusCode::MissingInternalTopics.with(why));
+            let reason = format!("Internal topics are missing: {}", some_of(names.iter()));
+            configured.trouble = Some(StatusCode::MissingInternalTopics.with(reason));
         }
         Ok(())
     }
@@ -136,11 +136,11 @@ impl<'a> Configuring<'a> {
             Ok(())
         } else {
             let missing: Vec<&Str> = missing.into_iter().collect();
-            let why = format!(
+            let reason = format!(
                 "Source topics {} are missing.",
                 some_of(missing.iter().copied())
             );
-            Err(Wrong::Topics(StatusCode::MissingSourceTopics.with(why)))
+            Err(Wrong::Topics(StatusCode::MissingSourceTopics.with(reason)))
         }
     }
 
@@ -268,8 +268,8 @@ fn the_same(counts: &BTreeMap<&Str, i32>) -> Result<i32, Wrong> {
     ))
 }
 
-fn wrongly_partitioned<T>(why: String) -> Result<T, Wrong> {
-    let status = StatusCode::IncorrectlyPartitionedTopics.with(why);
+fn wrongly_partitioned<T>(reason: String) -> Result<T, Wrong> {
+    let status = StatusCode::IncorrectlyPartitionedTopics.with(reason);
     Err(Wrong::Topics(status))
 }
 

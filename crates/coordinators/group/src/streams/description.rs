@@ -68,11 +68,11 @@ impl StreamsGroups {
         let topology = topology.filter(|of| of.epoch() == request.topology_epoch);
         let Some(topology) = topology else {
             let current = group.topology.as_ref().map_or(-1, |of| of.epoch());
-            let why = format!(
+            let reason = format!(
                 "Topology epoch {} does not match the group's current topology epoch {current}.",
                 request.topology_epoch
             );
-            return refuse(ErrorCode::InvalidRequest, why);
+            return refuse(ErrorCode::InvalidRequest, reason);
         };
         check(&request.topology_description)?;
         let alone = StreamsGroupTopologyDescriptionUpdateRequest {
@@ -100,8 +100,8 @@ impl StreamsGroups {
 fn check(description: &sent::TopologyDescription) -> Result<(), Refusal> {
     let mut nodes = description.subtopologies.iter().flat_map(|of| &of.nodes);
     if let Some(node) = nodes.find(|node| !(SOURCE..=SINK).contains(&node.node_type)) {
-        let why = format!("Unknown topology node type: {}", node.node_type);
-        return refuse(ErrorCode::InvalidRequest, why);
+        let reason = format!("Unknown topology node type: {}", node.node_type);
+        return refuse(ErrorCode::InvalidRequest, reason);
     }
     let mut stores = description.global_stores.iter();
     let fits = |store: &sent::TopologyDescriptionGlobalStore| {

@@ -235,8 +235,8 @@ impl StreamsGroups {
     ) -> (i32, Arc<TargetTasks>) {
         let group = beat.change.group.clone();
         if context.deadline(&Timer::Join(group.id.clone())).is_some() {
-            let why = "Assignment delayed due to the configured initial rebalance delay.";
-            beat.status.push(StatusCode::AssignmentDelayed.with(why));
+            let reason = "Assignment delayed due to the configured initial rebalance delay.";
+            beat.status.push(StatusCode::AssignmentDelayed.with(reason));
             return (group.assignment_epoch, Arc::default());
         }
         let known = || {
@@ -250,8 +250,8 @@ impl StreamsGroups {
         let interval = beat.settings.assignment_interval_ms;
         if !may_assign(group.assignment_timestamp, interval, context.now) {
             let known = known();
-            let why = "Assignment delayed due to the configured assignment interval.";
-            beat.status.push(StatusCode::AssignmentDelayed.with(why));
+            let reason = "Assignment delayed due to the configured assignment interval.";
+            beat.status.push(StatusCode::AssignmentDelayed.with(reason));
             return known;
         }
         let targeting = Targeting {
@@ -343,21 +343,21 @@ impl StreamsGroups {
             soft.stopped_by = Some(beat.new.id.clone());
         }
         if let Some(member) = &soft.stopped_by {
-            let why = format!(
+            let reason = format!(
                 "Streams group member {member} encountered a fatal error and requested a shutdown for the entire application."
             );
-            beat.status.push(StatusCode::ShutdownApplication.with(why));
+            beat.status.push(StatusCode::ShutdownApplication.with(reason));
         }
         let tags = beat.settings.rack_tags.iter();
         let missing = tags.filter(|tag| !beat.new.client_tags.contains_key(*tag));
         let missing: Vec<&str> = missing.map(Str::as_str).collect();
         // Version 0 clients fail on an unknown status.
         if beat.version > 0 && !missing.is_empty() {
-            let why = format!(
+            let reason = format!(
                 "Missing required client tags for rack-aware standby assignment: [{}]. Configure them via 'client.tag.<tagKey>'.",
                 missing.join(", ")
             );
-            beat.status.push(StatusCode::MissingClientTags.with(why));
+            beat.status.push(StatusCode::MissingClientTags.with(reason));
         }
     }
 }
@@ -386,8 +386,8 @@ impl Beat<'_> {
             (Some(known), Some(brought)) if known.epoch() > brought.epoch => known.clone(),
             (Some(known), Some(brought)) if known.is_same(&brought) => known.clone(),
             (Some(_), Some(_)) => {
-                let why = "Topology updates are not supported yet.";
-                return refuse(ErrorCode::InvalidRequest, why);
+                let reason = "Topology updates are not supported yet.";
+                return refuse(ErrorCode::InvalidRequest, reason);
             }
             (None, Some(brought)) => {
                 let record = StreamsRecord::Topology(Some(brought.clone()));
@@ -395,17 +395,17 @@ impl Beat<'_> {
                 Arc::new(Topology::new(brought))
             }
             (None, None) => {
-                let why = "The group has no topology; a member that joins brings it.";
-                return refuse(ErrorCode::FencedMemberEpoch, why);
+                let reason = "The group has no topology; a member that joins brings it.";
+                return refuse(ErrorCode::FencedMemberEpoch, reason);
             }
         };
         if self.new.topology_epoch < topology.epoch() {
-            let why = format!(
+            let reason = format!(
                 "The member's topology epoch {} is behind the group's topology epoch {}.",
                 self.new.topology_epoch,
                 topology.epoch()
             );
-            self.status.push(StatusCode::StaleTopology.with(why));
+            self.status.push(StatusCode::StaleTopology.with(reason));
         }
         Ok(topology)
     }
@@ -466,16 +466,16 @@ fn check_lists(lists: &[TaskIds], configured: &Configured) -> Result<(), Refusal
     for list in lists {
         let id = &list.subtopology_id;
         let Some(subtopology) = configured.subtopologies.get(id) else {
-            let why = format!("Subtopology {id} does not exist in the topology.");
-            return refuse(ErrorCode::InvalidRequest, why);
+            let reason = format!("Subtopology {id} does not exist in the topology.");
+            return refuse(ErrorCode::InvalidRequest, reason);
         };
         let tasks = 0..subtopology.tasks;
         if let Some(wrong) = list.partitions.iter().find(|p| !tasks.contains(*p)) {
-            let why = format!(
+            let reason = format!(
                 "Task {wrong} for subtopology {id} is invalid. Number of tasks for this subtopology: {}",
                 subtopology.tasks
             );
-            return refuse(ErrorCode::InvalidRequest, why);
+            return refuse(ErrorCode::InvalidRequest, reason);
         }
     }
     Ok(())
@@ -491,11 +491,11 @@ fn offsets(told: &[TaskOffset], configured: &Configured) -> Result<BTreeMap<Task
     for told in told.iter().filter(exists) {
         let task = (told.subtopology_id.detached(), told.partition);
         if offsets.insert(task, told.offset).is_some() {
-            let why = format!(
+            let reason = format!(
                 "Task offsets contain a duplicate entry for subtopology {} and partition {}.",
                 told.subtopology_id, told.partition
             );
-            return refuse(ErrorCode::InvalidRequest, why);
+            return refuse(ErrorCode::InvalidRequest, reason);
         }
     }
     Ok(offsets)

@@ -83,7 +83,7 @@ pub(crate) fn copartitioned<'a>(
 /// # Errors
 /// Returns `STREAMS_INVALID_TOPOLOGY` if it is inconsistent.
 pub(crate) fn from_request(topology: &request::Topology) -> Result<RecordedTopology, Refusal> {
-    let invalid = |why: String| refuse(ErrorCode::StreamsInvalidTopology, why);
+    let invalid = |reason: String| refuse(ErrorCode::StreamsInvalidTopology, reason);
     if topology.epoch < 0 {
         return invalid(format!(
             "The topology's epoch {} is negative.",

@@ -147,8 +147,8 @@ fn places<'a>(topics: impl Iterator<Item = (Uuid, &'a Vec<i32>)>) -> String {
 
 pub fn heartbeat(names: &mut Names, r: &ConsumerGroupHeartbeatResponse) -> String {
     if r.error_code != 0 {
-        let why = r.error_message.as_deref().unwrap_or("null");
-        return format!("ConsumerGroupHeartbeat {} {why:?}", code(r.error_code));
+        let reason = r.error_message.as_deref().unwrap_or("null");
+        return format!("ConsumerGroupHeartbeat {} {reason:?}", code(r.error_code));
     }
     let member = r.member_id.as_deref().unwrap_or("null");
     let mut line = format!(
@@ -179,8 +179,8 @@ pub fn described(names: &mut Names, r: &ConsumerGroupDescribeResponse) -> String
     };
     for g in &r.groups {
         let _ = write!(line, " {} {}", g.group_id, code(g.error_code));
-        if let Some(why) = &g.error_message {
-            let _ = write!(line, " {why:?}");
+        if let Some(reason) = &g.error_message {
+            let _ = write!(line, " {reason:?}");
         }
         if g.error_code != 0 {
             continue;

@@ -397,8 +397,8 @@ fn current_line(v: &current::StreamsGroupCurrentMemberAssignmentValue) -> String
 pub fn response(response: &GroupResponse) -> Option<String> {
     Some(match response {
         GroupResponse::StreamsGroupHeartbeat(r) if r.response.error_code != 0 => {
-            let why = r.response.error_message.as_deref().unwrap_or("null");
-            format!("{} {why:?}", code(r.response.error_code))
+            let reason = r.response.error_message.as_deref().unwrap_or("null");
+            format!("{} {reason:?}", code(r.response.error_code))
         }
         GroupResponse::StreamsGroupHeartbeat(r) => {
             let mut line = heartbeat_line(&r.response);
@@ -409,8 +409,8 @@ pub fn response(response: &GroupResponse) -> Option<String> {
         }
         GroupResponse::StreamsGroupDescribe(r) => described_lines(&r.groups[0]),
         GroupResponse::StreamsGroupTopologyDescriptionUpdate(r) => {
-            let why = r.error_message.as_deref().unwrap_or("");
-            format!("{} {why}", code(r.error_code)).trim_end().into()
+            let reason = r.error_message.as_deref().unwrap_or("");
+            format!("{} {reason}", code(r.error_code)).trim_end().into()
         }
         _ => return None,
     })

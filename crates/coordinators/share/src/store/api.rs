@@ -112,7 +112,7 @@ pub(super) fn dispatch<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<S
 
 /// Rejects a negative partition index or epoch.
 pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), Refused> {
-    let invalid = |why| Err((ErrorCode::InvalidRequest, Some(why)));
+    let invalid = |reason| Err((ErrorCode::InvalidRequest, Some(reason)));
     if partition < 0 {
         invalid("The partition must not be negative.")
     } else if epochs.iter().any(|epoch| *epoch < 0) {
@@ -216,11 +216,11 @@ macro_rules! state_api {
 
             // Only some of the result types have more fields.
             #[allow(clippy::needless_update)]
-            fn refusal(partition: i32, (error, why): crate::store::api::Refused) -> Self::PartitionResult {
+            fn refusal(partition: i32, (error, message): crate::store::api::Refused) -> Self::PartitionResult {
                 $responses::PartitionResult {
                     partition,
                     error_code: error.code(),
-                    error_message: why.map(milena_protocol::Str::from),
+                    error_message: message.map(milena_protocol::Str::from),
                     ..Default::default()
                 }
             }

@@ -23,9 +23,9 @@ fn read(
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
     check_numbers(of.partition, &[data.leader_epoch])?;
-    let why = "The share partition cannot be read because its group has not initialized it.";
+    let reason = "The share partition cannot be read because its group has not initialized it.";
     let state = shard.states().get(of);
-    let state = state.ok_or((ErrorCode::InvalidRequest, Some(why)))?;
+    let state = state.ok_or((ErrorCode::InvalidRequest, Some(reason)))?;
     if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }

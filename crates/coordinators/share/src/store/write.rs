@@ -24,13 +24,13 @@ fn write(
     now_ms: i64,
 ) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
     check_numbers(of.partition, &[data.leader_epoch, data.state_epoch])?;
-    let invalid = |why| (ErrorCode::InvalidRequest, Some(why));
+    let invalid = |reason| (ErrorCode::InvalidRequest, Some(reason));
     let batches: Vec<StateBatch> = data.state_batches.iter().map(Into::into).collect();
     if !batches.iter().all(StateBatch::is_valid) {
         return Err(invalid("A state batch has an invalid offset range."));
     }
-    let why = "The share partition cannot be written because its group has not initialized it.";
-    let state = shard.states().get(of).ok_or(invalid(why))?;
+    let reason = "The share partition cannot be written because its group has not initialized it.";
+    let state = shard.states().get(of).ok_or(invalid(reason))?;
     if state.leader_epoch_max > data.leader_epoch {
         return Err((ErrorCode::FencedLeaderEpoch, None));
     }

@@ -71,9 +71,9 @@ impl Reader {
         self.read.lock().unwrap().values().map(Vec::len).sum()
     }
 
-    fn goes_on(&self, why: &str) {
+    fn goes_on(&self, description: &str) {
         let before = self.count();
-        until(why, || {
+        until(description, || {
             (self.count() >= before + BETWEEN_MOVES).then_some(())
         });
     }

@@ -93,10 +93,10 @@ impl ScramLogin {
 
 /// Verifies that the server also knows the password.
 fn check(message: &str, server_signature: &[u8]) -> Result<(), String> {
-    if let Some(why) = message.strip_prefix("e=") {
+    if let Some(reason) = message.strip_prefix("e=") {
         return Err(format!(
             "the server rejected the login: {}",
-            why.escape_debug()
+            reason.escape_debug()
         ));
     }
     let value = message.strip_prefix("v=").and_then(scram::decode);

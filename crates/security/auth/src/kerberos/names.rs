@@ -134,14 +134,14 @@ impl Rule {
         let found = syntax.captures(text).ok_or_else(malformed)?;
         let part = |group: usize| found.get(group).map(|part| part.as_str());
         let regex = |pattern: &str| {
-            let why = |error| {
+            let invalid = |error| {
                 SaslConfigError::invalid(
                     KEY,
                     text,
                     format!("has an unsupported pattern {pattern:?}: {error}"),
                 )
             };
-            Regex::new(pattern).map_err(why)
+            Regex::new(pattern).map_err(invalid)
         };
         let kind = match part(1) {
             Some(_) => Kind::Default(default_realm.to_owned()),

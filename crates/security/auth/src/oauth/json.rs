@@ -117,8 +117,8 @@ impl<'de> Visitor<'de> for Flat {
         }
         while let Some(item) = json.next_element_seed(Flat { takes_list: false })? {
             if items.len() == ITEMS_MAX {
-                let why = format!("a list of more than {ITEMS_MAX} values");
-                return Err(A::Error::custom(why));
+                let reason = format!("a list of more than {ITEMS_MAX} values");
+                return Err(A::Error::custom(reason));
             }
             items.push(item);
         }

@@ -46,7 +46,7 @@ fn execute(host: &mut Host, line: &str) -> String {
                 _ => "ScramLoginModule",
             };
             let line = format!("{module} required {options};");
-            host.log_in(mechanism, &line).unwrap_or_else(|why| why)
+            host.log_in(mechanism, &line).unwrap_or_else(|reason| reason)
         }
         "takes" => {
             let api = [

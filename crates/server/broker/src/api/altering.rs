@@ -31,7 +31,7 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
 
     /// The type of a resource, and its name.
     fn resource(entry: &Self::Entry) -> (i8, &Str);
-    fn entry_result(entry: &Self::Entry, error_code: i16, why: Option<Str>) -> Self::EntryResult;
+    fn entry_result(entry: &Self::Entry, error_code: i16, reason: Option<Str>) -> Self::EntryResult;
 
     /// Whether a broker makes this change by itself, so that its CLUSTER_ACTION permission is enough.
     fn is_made_by_brokers(_: &Self::Entry) -> bool {
@@ -130,8 +130,8 @@ pub(super) fn alter<Q: Alteration>(
         };
         match decided {
             Some(Ok(())) => results.push(Q::entry_result(&entry, ErrorCode::None.code(), None)),
-            Some(Err((code, why))) => {
-                results.push(Q::entry_result(&entry, code.code(), Some(why.into())));
+            Some(Err((code, reason))) => {
+                results.push(Q::entry_result(&entry, code.code(), Some(reason.into())));
             }
             None => request.entries_mut().push(entry),
         }
@@ -170,8 +170,8 @@ pub(super) fn right(
     caller.need(operation, resource)
 }
 
-fn refuse<T>(why: impl Into<String>) -> Result<T, Refusal> {
-    Err((ErrorCode::InvalidRequest, why.into()))
+fn refuse<T>(reason: impl Into<String>) -> Result<T, Refusal> {
+    Err((ErrorCode::InvalidRequest, reason.into()))
 }
 
 fn refusal(refused: Refused) -> Refusal {
@@ -297,7 +297,7 @@ fn check_security(
     };
     checked
         .and_then(|()| view.check_logins(config))
-        .map_err(|why| (ErrorCode::InvalidRequest, why))
+        .map_err(|reason| (ErrorCode::InvalidRequest, reason))
 }
 
 pub(super) fn check_replaced(view: &View, resource: &Replaced) -> Result<(), Refusal> {

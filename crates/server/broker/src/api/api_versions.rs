@@ -41,10 +41,10 @@ pub(super) fn handle(
         return caller.refuse(&request, code);
     }
     if let Some(claim) = &request.forwarded_client
-        && let Err(why) = forward(&broker.view, caller, claim)
+        && let Err(reason) = forward(&broker.view, caller, claim)
     {
         // Serving the connection under the console's own address would bypass host ACLs.
-        return Reply::Close(format!("its forwarded address was rejected: {why}"));
+        return Reply::Close(format!("its forwarded address was rejected: {reason}"));
     }
     let image = broker.view.image();
     let response = ApiVersionsResponse {
@@ -60,7 +60,7 @@ pub(super) fn handle(
 /// Attributes the connection to the browser that a broker's console has signed for.
 fn forward(view: &View, caller: &Caller, claim: &[u8]) -> Result<(), String> {
     let client = view.verify_claim(claim, caller.now.wall);
-    let client = client.map_err(|why| why.to_string())?;
+    let client = client.map_err(|reason| reason.to_string())?;
     let session = caller.session.as_ref();
     if session.is_some_and(|session| session.forward(client)) {
         Ok(())

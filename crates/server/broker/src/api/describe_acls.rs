@@ -23,23 +23,23 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Describe, Resource::Cluster) {
         return caller.refuse(&request, code);
     }
-    let refuse = |code: ErrorCode, why: &'static str| {
+    let refuse = |code: ErrorCode, reason: &'static str| {
         caller.respond(&DescribeAclsResponse {
             error_code: code.code(),
-            error_message: Some(why.into()),
+            error_message: Some(reason.into()),
             ..DescribeAclsResponse::default()
         })
     };
     if broker.view.authorizer(caller.to.connection).is_none() {
-        let why = "No Authorizer is configured on the broker";
-        return refuse(ErrorCode::SecurityDisabled, why);
+        let reason = "No Authorizer is configured on the broker";
+        return refuse(ErrorCode::SecurityDisabled, reason);
     }
     match AclFilter::try_from(&request) {
         Ok(filter) => caller.respond(&DescribeAclsResponse {
             resources: found(&broker.view.image(), &filter),
             ..DescribeAclsResponse::default()
         }),
-        Err(why) => refuse(ErrorCode::InvalidRequest, why),
+        Err(reason) => refuse(ErrorCode::InvalidRequest, reason),
     }
 }
 

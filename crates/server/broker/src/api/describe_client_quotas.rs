@@ -44,9 +44,9 @@ pub(super) fn handle(
             entries: Some(matching(&broker.view.image(), &filter, request.strict)),
             ..DescribeClientQuotasResponse::default()
         },
-        Err((code, why)) => DescribeClientQuotasResponse {
+        Err((code, reason)) => DescribeClientQuotasResponse {
             error_code: code.code(),
-            error_message: Some(Str::from(why)),
+            error_message: Some(Str::from(reason)),
             entries: None,
             ..DescribeClientQuotasResponse::default()
         },
@@ -55,7 +55,7 @@ pub(super) fn handle(
 }
 
 fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Refusal> {
-    let invalid = |why: String| (ErrorCode::InvalidRequest, why);
+    let invalid = |reason: String| (ErrorCode::InvalidRequest, reason);
     let mut filter = BTreeMap::new();
     for component in components {
         let kind = component.entity_type.as_str();
@@ -63,12 +63,12 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
             return Err(invalid("Invalid empty entity type.".into()));
         }
         if filter.contains_key(kind) {
-            let why = format!("Entity type {kind} cannot appear more than once in the filter.");
-            return Err(invalid(why));
+            let reason = format!("Entity type {kind} cannot appear more than once in the filter.");
+            return Err(invalid(reason));
         }
         if !TYPES.contains(&kind) {
-            let why = format!("Unsupported entity type {kind}");
-            return Err((ErrorCode::UnsupportedVersion, why));
+            let reason = format!("Unsupported entity type {kind}");
+            return Err((ErrorCode::UnsupportedVersion, reason));
         }
         let needless = |name: &str| {
             invalid(format!(
@@ -78,8 +78,8 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
         let name_match = match (component.match_type, &component.r#match) {
             (MATCH_EXACT, Some(name)) => NameMatch::Named(Some(name.clone())),
             (MATCH_EXACT, None) => {
-                let why = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
-                return Err(invalid(why.into()));
+                let reason = "Request specified MATCH_TYPE_EXACT, but set match string to null.";
+                return Err(invalid(reason.into()));
             }
             (MATCH_DEFAULT, None) => NameMatch::Named(None),
             (MATCH_DEFAULT, Some(_)) => return Err(needless("MATCH_TYPE_DEFAULT")),
@@ -90,8 +90,8 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, NameMatch>, Ref
         filter.insert(kind, name_match);
     }
     if filter.contains_key("ip") && filter.len() > 1 {
-        let why = "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.";
-        return Err(invalid(why.into()));
+        let reason = "Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.";
+        return Err(invalid(reason.into()));
     }
     Ok(filter)
 }

@@ -34,8 +34,8 @@ pub(super) fn handle(
         BROKERS => ListenerKind::Broker,
         CONTROLLERS => ListenerKind::Controller,
         other => {
-            let why = format!("Unsupported endpoint type {other}");
-            return refuse(caller, ErrorCode::UnsupportedEndpointType, why);
+            let reason = format!("Unsupported endpoint type {other}");
+            return refuse(caller, ErrorCode::UnsupportedEndpointType, reason);
         }
     };
     if requested_kind != kind {
@@ -48,10 +48,10 @@ pub(super) fn handle(
             0 => ErrorCode::InvalidRequest,
             _ => ErrorCode::MismatchedEndpointType,
         };
-        let why = format!(
+        let reason = format!(
             "The request was sent to an endpoint of type {here}, but we wanted an endpoint of type {requested}"
         );
-        return refuse(caller, code, why);
+        return refuse(caller, code, reason);
     }
     let mut response = DescribeClusterResponse {
         endpoint_type: request.endpoint_type,
@@ -103,10 +103,10 @@ fn load_history(
     }
 }
 
-fn refuse(caller: &Caller, code: ErrorCode, why: String) -> Reply {
+fn refuse(caller: &Caller, code: ErrorCode, reason: String) -> Reply {
     caller.respond(&DescribeClusterResponse {
         error_code: code.code(),
-        error_message: Some(why.into()),
+        error_message: Some(reason.into()),
         ..DescribeClusterResponse::default()
     })
 }

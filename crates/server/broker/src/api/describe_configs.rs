@@ -44,9 +44,9 @@ pub(super) fn handle(
                 let shown = entries.into_iter().filter(is_requested);
                 result.configs = shown.map(|entry| row(entry, &request)).collect();
             }
-            Err((code, why)) => {
+            Err((code, reason)) => {
                 result.error_code = code.code();
-                result.error_message = Some(why.into());
+                result.error_message = Some(reason.into());
             }
         }
         result
@@ -67,7 +67,7 @@ fn describe(
         .map_err(|code| (code, denial(code).unwrap_or_default().into()))?;
     let image = view.image();
     let layers = view.layers();
-    let invalid = |why: milena_config::Invalid| (ErrorCode::InvalidRequest, why.0);
+    let invalid = |reason: milena_config::Invalid| (ErrorCode::InvalidRequest, reason.0);
     match kind {
         ConfigResource::TOPIC => {
             if !topics::is_legal(name) {
@@ -84,23 +84,23 @@ fn describe(
         ConfigResource::BROKER if name.is_empty() => Ok(layers.describe_broker_defaults()),
         ConfigResource::BROKER => {
             let id: i32 = name.parse().map_err(|_| {
-                let why = format!("Broker id must be an integer, but it is: {name}");
-                (ErrorCode::InvalidRequest, why)
+                let reason = format!("Broker id must be an integer, but it is: {name}");
+                (ErrorCode::InvalidRequest, reason)
             })?;
             if id != view.node().0 {
                 let me = view.node();
-                let why = format!(
+                let reason = format!(
                     "Unexpected broker id, expected {me} or empty string, but received {name}"
                 );
-                return Err((ErrorCode::InvalidRequest, why));
+                return Err((ErrorCode::InvalidRequest, reason));
             }
             Ok(layers.describe_broker())
         }
         ConfigResource::BROKER_LOGGER => loggers(view, name),
         ConfigResource::GROUP => {
             if name.is_empty() {
-                let why = "Group name must not be empty".to_owned();
-                return Err((ErrorCode::InvalidRequest, why));
+                let reason = "Group name must not be empty".to_owned();
+                return Err((ErrorCode::InvalidRequest, reason));
             }
             let own = own(&image, &ConfigResource::group(name));
             let mut entries = layers.describe_group(&own).map_err(invalid)?;
@@ -109,8 +109,8 @@ fn describe(
         }
         ConfigResource::CLIENT_METRICS => {
             if name.is_empty() {
-                let why = "Client metrics subscription name must not be empty".to_owned();
-                return Err((ErrorCode::InvalidRequest, why));
+                let reason = "Client metrics subscription name must not be empty".to_owned();
+                return Err((ErrorCode::InvalidRequest, reason));
             }
             let resource = ConfigResource::new(ConfigResource::CLIENT_METRICS, name.clone());
             layers
@@ -127,7 +127,7 @@ fn describe(
 /// The log levels of this node.
 fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
     let me = view.node().0;
-    let why = match name.parse::<i32>() {
+    let reason = match name.parse::<i32>() {
         Ok(id) if id == me => {
             let levels = view.loggers().map(|loggers| loggers.all());
             let entry = |(name, level)| ConfigEntry {
@@ -146,7 +146,7 @@ fn loggers(view: &View, name: &str) -> Result<Vec<ConfigEntry>, Refusal> {
         Err(_) if name.is_empty() => "Broker id must not be empty".to_owned(),
         Err(_) => format!("Broker id must be an integer, but it is: {name}"),
     };
-    Err((ErrorCode::InvalidRequest, why))
+    Err((ErrorCode::InvalidRequest, reason))
 }
 
 fn row(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {

@@ -71,7 +71,7 @@ fn describe(image: &Image, user: Str, twice: bool) -> DescribeUserScramCredentia
         })
     };
     let infos: Vec<CredentialInfo> = ScramMechanism::ALL.into_iter().filter_map(info).collect();
-    let (code, why) = match (twice, infos.is_empty()) {
+    let (code, reason) = match (twice, infos.is_empty()) {
         (true, _) => (
             ErrorCode::DuplicateResource,
             Some("Cannot describe SCRAM credentials for the same user twice in a single request: "),
@@ -84,8 +84,8 @@ fn describe(image: &Image, user: Str, twice: bool) -> DescribeUserScramCredentia
     };
     DescribeUserScramCredentialsResult {
         error_code: code.code(),
-        error_message: why.map(|why| Str::from(format!("{why}{user}"))),
-        credential_infos: if why.is_none() { infos } else { Vec::new() },
+        error_message: reason.map(|reason| Str::from(format!("{reason}{user}"))),
+        credential_infos: if reason.is_none() { infos } else { Vec::new() },
         user,
     }
 }

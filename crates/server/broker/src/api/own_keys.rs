@@ -137,14 +137,14 @@ fn add_to_all_brokers(
     }
 }
 
-fn invalid(why: String) -> Refusal {
-    (ErrorCode::InvalidConfig, why)
+fn invalid(reason: String) -> Refusal {
+    (ErrorCode::InvalidConfig, reason)
 }
 
 fn check(key: &OwnKey, config: &AlterableConfig) -> Result<(), Refusal> {
     match (AlterOp::from_id(config.config_operation), &config.value) {
         (Some(AlterOp::Delete), _) => Ok(()),
-        (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|why| invalid(why.0)),
+        (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|reason| invalid(reason.0)),
         _ => Err(invalid(format!(
             "{} can only be set or deleted.",
             config.name
@@ -256,7 +256,7 @@ fn tell_owners(
             .map(|&place| &mut response.responses[place]);
         let (resource_type, resource_name) = resource;
         let (error_code, error_message) = match (has_more, &all) {
-            (Err((code, why)), _) => (code.code(), Some(why.into())),
+            (Err((code, reason)), _) => (code.code(), Some(reason.into())),
             (Ok(_), Some(all)) => (all.error_code, all.error_message.clone()),
             (Ok(_), None) => (0, None),
         };

@@ -86,19 +86,19 @@ fn unverified(error: ErrorCode, version: i16) -> Refusal {
     match error {
         ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
         ErrorCode::InvalidTxnState => {
-            let why = "Partition was not added to the transaction";
-            Refusal::new(error, Some(why.into()))
+            let reason = "Partition was not added to the transaction";
+            Refusal::new(error, Some(reason.into()))
         }
         ErrorCode::ConcurrentTransactions
         | ErrorCode::NetworkException
         | ErrorCode::CoordinatorLoadInProgress
         | ErrorCode::CoordinatorNotAvailable
         | ErrorCode::NotCoordinator => {
-            let why = format!(
+            let reason = format!(
                 "Unable to verify the partition has been added to the transaction. Underlying error: {}",
                 error.name()
             );
-            Refusal::new(ErrorCode::NotEnoughReplicas, Some(why))
+            Refusal::new(ErrorCode::NotEnoughReplicas, Some(reason))
         }
         other => other.into(),
     }
@@ -504,7 +504,7 @@ impl<'a> Produce<'a> {
                     base_offset: Offset::NONE.0,
                     log_start_offset: Offset::NONE.0,
                     record_errors: refusal.record_errors,
-                    error_message: refusal.message.filter(|why| !why.is_empty()).map(Str::from),
+                    error_message: refusal.message.filter(|reason| !reason.is_empty()).map(Str::from),
                     ..PartitionProduceResponse::default()
                 }
             }
@@ -542,8 +542,8 @@ impl From<ErrorCode> for Refusal {
 }
 
 impl From<(ErrorCode, String)> for Refusal {
-    fn from((code, why): (ErrorCode, String)) -> Refusal {
-        Refusal::new(code, Some(why))
+    fn from((code, reason): (ErrorCode, String)) -> Refusal {
+        Refusal::new(code, Some(reason))
     }
 }
 

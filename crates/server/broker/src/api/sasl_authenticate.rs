@@ -35,14 +35,14 @@ pub(super) fn handle(
             ..SaslAuthenticateResponse::default()
         }),
         // Raw SASL frames cannot carry an error, so the connection is just closed.
-        AuthResult::Refused(why) if is_raw => {
-            let why = format!("authentication failed: {why}");
-            delay_reply(broker, caller, Reply::Close(why), out)
+        AuthResult::Refused(reason) if is_raw => {
+            let reason = format!("authentication failed: {reason}");
+            delay_reply(broker, caller, Reply::Close(reason), out)
         }
-        AuthResult::Refused(why) => {
+        AuthResult::Refused(reason) => {
             let body = SaslAuthenticateResponse {
                 error_code: ErrorCode::SaslAuthenticationFailed.code(),
-                error_message: Some(why.into()),
+                error_message: Some(reason.into()),
                 auth_bytes: Bytes::new(),
                 ..SaslAuthenticateResponse::default()
             };
@@ -52,7 +52,7 @@ pub(super) fn handle(
 }
 
 fn refuse_state(caller: &Caller) -> Reply {
-    let why = if caller
+    let reason = if caller
         .session
         .as_ref()
         .is_some_and(|session| session.has_login())
@@ -63,7 +63,7 @@ fn refuse_state(caller: &Caller) -> Reply {
     };
     caller.respond(&SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
-        error_message: Some(why.into()),
+        error_message: Some(reason.into()),
         ..SaslAuthenticateResponse::default()
     })
 }

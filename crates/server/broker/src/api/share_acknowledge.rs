@@ -37,10 +37,10 @@ pub(super) fn handle(
     });
     let member = match checked {
         Ok(member) => member,
-        Err((code, why)) => {
+        Err((code, reason)) => {
             return caller.respond(&ShareAcknowledgeResponse {
                 error_code: code.code(),
-                error_message: why.map(Into::into),
+                error_message: reason.map(Into::into),
                 ..ShareAcknowledgeResponse::default()
             });
         }
@@ -126,7 +126,7 @@ pub(super) fn check_caller(
     if broker.view.image().features.level("share.version") < 1 {
         return Err((ErrorCode::UnsupportedVersion, None));
     }
-    let invalid = |why| (ErrorCode::InvalidRequest, Some(why));
+    let invalid = |reason| (ErrorCode::InvalidRequest, Some(reason));
     let group = group
         .as_ref()
         .ok_or(invalid("The request names no group."))?;

@@ -37,11 +37,11 @@ pub(super) fn handle(
     let checked = check_caller(broker, caller, &request.group_id, &request.member_id);
     let member = match checked {
         Ok(member) => member,
-        Err((code, why)) => return refuse(caller, code, why),
+        Err((code, reason)) => return refuse(caller, code, reason),
     };
     if request.is_renew_ack && wants_records(&request) {
-        let why = "A request that renews locks must not fetch records.";
-        return refuse(caller, ErrorCode::InvalidRequest, Some(why));
+        let reason = "A request that renews locks must not fetch records.";
+        return refuse(caller, ErrorCode::InvalidRequest, Some(reason));
     }
     let says_something = |topic: &FetchTopic| {
         let mut partitions = topic.partitions.iter();
@@ -49,8 +49,8 @@ pub(super) fn handle(
     };
     let acknowledges = request.topics.iter().any(says_something);
     if acknowledges && request.share_session_epoch == FIRST_EPOCH {
-        let why = "A request that opens a session must not contain acknowledgements.";
-        return refuse(caller, ErrorCode::InvalidRequest, Some(why));
+        let reason = "A request that opens a session must not contain acknowledgements.";
+        return refuse(caller, ErrorCode::InvalidRequest, Some(reason));
     }
     let change = Change {
         epoch: request.share_session_epoch,
@@ -108,10 +108,10 @@ fn wait(request: &ShareFetchRequest) -> Duration {
     Duration::from_millis(request.max_wait_ms.max(0) as u64)
 }
 
-fn refuse(caller: &Caller, code: ErrorCode, why: Option<&'static str>) -> Reply {
+fn refuse(caller: &Caller, code: ErrorCode, reason: Option<&'static str>) -> Reply {
     caller.respond(&ShareFetchResponse {
         error_code: code.code(),
-        error_message: why.map(Into::into),
+        error_message: reason.map(Into::into),
         ..ShareFetchResponse::default()
     })
 }

@@ -40,11 +40,11 @@ impl Described for DescribedGroup {
     }
 
     fn hide(&mut self) {
-        let why = "The described group uses topics that the client is not authorized to describe.";
+        let reason = "The described group uses topics that the client is not authorized to describe.";
         *self = DescribedGroup {
             group_id: self.group_id.clone(),
             error_code: ErrorCode::TopicAuthorizationFailed.code(),
-            error_message: Some(why.into()),
+            error_message: Some(reason.into()),
             ..DescribedGroup::default()
         };
     }

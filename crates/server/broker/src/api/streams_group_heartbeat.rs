@@ -42,10 +42,10 @@ pub(super) fn handle(
         return caller.refuse(&request, code);
     }
     if let Some(topology) = &request.topology
-        && let Err((code, why)) = check(caller, topology)
+        && let Err((code, reason)) = check(caller, topology)
     {
         return caller.respond(&StreamsGroupHeartbeatResponse {
-            error_message: why.map(Str::from),
+            error_message: reason.map(Str::from),
             ..request.refusal(code)
         });
     }
@@ -68,7 +68,7 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
             names.chain(infos.map(|topic| &topic.name))
         })
     };
-    let invalid = |why: String| Err((ErrorCode::StreamsInvalidTopology, Some(why)));
+    let invalid = |reason: String| Err((ErrorCode::StreamsInvalidTopology, Some(reason)));
     if let Some(name) = names().find(|name| topics::is_internal(name)) {
         return invalid(format!(
             "Use of Kafka internal topics {name} in a Kafka Streams topology is prohibited."
@@ -103,8 +103,8 @@ fn make_missing(
         );
     }
     let refusal = |topic: &CreatableTopic| {
-        let why = view.creations.refusal(&topic.name)?;
-        Some(format!("{} ({why})", topic.name))
+        let reason = view.creations.refusal(&topic.name)?;
+        Some(format!("{} ({reason})", topic.name))
     };
     let troubles: Vec<String> = missing.iter().filter_map(refusal).collect();
     if !troubles.is_empty() {
@@ -148,9 +148,9 @@ impl Then for Made {
                 continue;
             }
             let named = ErrorCode::from_code(topic.error_code).map_or("UNKNOWN", ErrorCode::name);
-            let why = topic.error_message.as_deref().unwrap_or(named);
-            if self.0.creations.refuse(&topic.name, why) {
-                tracing::warn!(topic = %topic.name, "failed to create an internal topic of a streams application: {why}");
+            let reason = topic.error_message.as_deref().unwrap_or(named);
+            if self.0.creations.refuse(&topic.name, reason) {
+                tracing::warn!(topic = %topic.name, "failed to create an internal topic of a streams application: {reason}");
             }
         }
     }

@@ -27,13 +27,13 @@ pub(super) fn handle(
 ) -> Reply {
     let may = caller.need(Operation::Alter, Resource::Cluster).is_ok();
     if let (true, Some(feature)) = (may, kept_back(broker, &request)) {
-        let why = format!(
+        let reason = format!(
             "{feature} must stay 0 until the migration from ZooKeeper is finalized: run kafka-cluster.sh \
              finalize-migration"
         );
         return caller.respond(&UpdateFeaturesResponse {
             error_code: ErrorCode::InvalidUpdateVersion.code(),
-            error_message: Some(Str::from(why)),
+            error_message: Some(Str::from(reason)),
             ..UpdateFeaturesResponse::default()
         });
     }

@@ -155,9 +155,9 @@ impl CoordinatorLog {
             Err(_) if self.is_superseded(shard, epoch) => return,
             Ok((_, 0)) => {}
             Ok((_, records)) => info!(partition = shard, records, "loaded {what}"),
-            Err(why) => warn!(
+            Err(reason) => warn!(
                 partition = shard,
-                "failed to load {what} from a partition: {why}"
+                "failed to load {what} from a partition: {reason}"
             ),
         }
         take(Event::Loaded {

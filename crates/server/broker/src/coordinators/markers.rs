@@ -139,8 +139,8 @@ fn append_marker(
         partition.append_transactional(batch, true, origin, TransactionCheck::NotNeeded, now);
     drop(begun);
     let appended = broker.waiting.appended(hosted, appended, out);
-    appended.map_err(|(code, why)| {
-        tracing::debug!(partition = %partition.name, "a transaction marker was rejected: {why}");
+    appended.map_err(|(code, reason)| {
+        tracing::debug!(partition = %partition.name, "a transaction marker was rejected: {reason}");
         code
     })
 }

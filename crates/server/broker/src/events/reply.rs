@@ -64,7 +64,7 @@ impl ReplyTo {
         }
         let frame = Frame::response(self.api, self.version, self.correlation_id, body, slices);
         frame.map_or_else(
-            |why| self.unwritable(&why),
+            |reason| self.unwritable(&reason),
             |frame| Reply::Now(frame.muting(self.mutes())),
         )
     }
@@ -86,19 +86,19 @@ impl ReplyTo {
         match (frame, self.envelope) {
             (Ok(frame), Some(envelope)) => envelope.wrap(&frame),
             (Ok(frame), None) => Reply::Now(frame.muting(self.mutes())),
-            (Err(why), Some(envelope)) => {
-                self.unwritable(&why);
+            (Err(reason), Some(envelope)) => {
+                self.unwritable(&reason);
                 envelope.refused(ErrorCode::UnknownServerError)
             }
-            (Err(why), None) => self.unwritable(&why),
+            (Err(reason), None) => self.unwritable(&reason),
         }
     }
 
-    fn unwritable(&self, why: &EncodeError) -> Reply {
+    fn unwritable(&self, reason: &EncodeError) -> Reply {
         let (api, version) = (self.api, self.version);
-        tracing::error!(?api, version, %why, "failed to encode a response; closing the connection");
+        tracing::error!(?api, version, "why" = %reason, "failed to encode a response; closing the connection");
         Reply::Close(format!(
-            "failed to encode the {api:?} v{version} response: {why}"
+            "failed to encode the {api:?} v{version} response: {reason}"
         ))
     }
 }
@@ -121,7 +121,7 @@ impl Enveloped {
     fn respond(self, body: &EnvelopeResponse) -> Reply {
         let (version, correlation_id) = (self.version, self.correlation_id);
         let frame = Frame::response(ApiKey::Envelope, version, correlation_id, body, Vec::new());
-        Reply::Now(frame.unwrap_or_else(|why| panic!("Envelope v{version}: {why}")))
+        Reply::Now(frame.unwrap_or_else(|reason| panic!("Envelope v{version}: {reason}")))
     }
 
     /// An Envelope response with an error code and no inner response.

@@ -454,7 +454,7 @@ impl Mailbox for Lifecycle {
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         self.check_progress(now);
-        for (until, why) in [
+        for (until, reason) in [
             (
                 &mut self.register_until,
                 "no controller registered this broker within initial.broker.registration.timeout.ms",
@@ -470,7 +470,7 @@ impl Mailbox for Lifecycle {
         ] {
             if *until <= now.mono {
                 *until = Instant::NEVER;
-                out.post(Post::Halt(why.into()));
+                out.post(Post::Halt(reason.into()));
             }
         }
         if self.leave_until <= now.mono {

@@ -409,9 +409,9 @@ impl Publisher {
         }
     }
 
-    fn halt(&mut self, why: String, out: &mut Outbox) {
+    fn halt(&mut self, reason: String, out: &mut Outbox) {
         self.stopped = true;
-        out.post(Post::Halt(why));
+        out.post(Post::Halt(reason));
     }
 }
 
@@ -466,7 +466,7 @@ impl Mailbox for Publisher {
             Ok(deltas) => deltas
                 .iter()
                 .for_each(|delta| self.publish(delta, now, out)),
-            Err(why) => self.halt(format!("committed metadata can't be applied: {why}"), out),
+            Err(reason) => self.halt(format!("committed metadata can't be applied: {reason}"), out),
         }
         self.warn_of_strays();
     }

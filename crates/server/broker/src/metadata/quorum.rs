@@ -288,9 +288,9 @@ impl Quorum {
         let image = Image::clone(&self.broker.view.image());
         let mut at = image.provenance.offset + 1;
         if at < self.raft.log().start_offset() {
-            let why = "the published metadata is older than the log";
-            out.post(Post::Halt(why.to_owned()));
-            return Err(Fault::corrupt(why));
+            let reason = "the published metadata is older than the log";
+            out.post(Post::Halt(reason.to_owned()));
+            return Err(Fault::corrupt(reason));
         }
         let mut loader = Loader::new(image);
         while at < self.next {
@@ -303,7 +303,7 @@ impl Quorum {
                 at = batch.last_offset + 1;
                 let records = decode(&batch.values)?;
                 let loaded = loader.load_batch(&records, provenance(&batch));
-                loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+                loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
             }
             if at == from {
                 return Err(Fault::corrupt("a committed batch can't be read"));
@@ -367,7 +367,7 @@ impl Quorum {
         counts.committed_at.set(last.timestamp.0);
         if let Some(committed) = &mut self.committed {
             let loaded = committed.load_batch(&records, last);
-            loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
         let is_snapshot_due = self.snapshots.loaded(batch.bytes as u64, now.mono);
         let wants_snapshot = is_snapshot_due && !self.snapshot_under_way;
@@ -397,7 +397,7 @@ impl Quorum {
         };
         if let Some(committed) = &mut self.committed {
             let loaded = committed.load_snapshot(records.clone(), last);
-            loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
         self.next = id.offset;
         info!(offset = id.offset.0, "loaded a metadata snapshot");
@@ -444,8 +444,8 @@ impl Quorum {
             }
             QuorumRequest::Controller(request, context) => {
                 if let ControllerRequest::UpdateFeatures(_) = &**request {
-                    let why = self.raft.dynamic_voters().err();
-                    self.controller.set_static_because(why);
+                    let reason = self.raft.dynamic_voters().err();
+                    self.controller.set_static_because(reason);
                 }
                 if let ControllerRequest::UnregisterController(_) = &**request {
                     let voters = self.raft.voters().ids().map(|id| id.0);
@@ -546,9 +546,9 @@ impl Quorum {
                 builder: Box::new(builder),
                 image: Box::new(image),
             }),
-            Err(why) => {
+            Err(reason) => {
                 self.snapshot_under_way = false;
-                info!("skipping the metadata snapshot at {id}: {why:?}");
+                info!("skipping the metadata snapshot at {id}: {reason:?}");
             }
         }
     }
@@ -675,7 +675,7 @@ fn provenance(batch: &MetadataBatch) -> Provenance {
 fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
     let records = values.iter().map(MetadataRecord::decode);
     let records: Result<Vec<_>, _> = records.collect();
-    records.map_err(|why| Fault::corrupt(format!("a metadata record can't be read: {why}")))
+    records.map_err(|reason| Fault::corrupt(format!("a metadata record can't be read: {reason}")))
 }
 
 impl Mailbox for Quorum {

@@ -79,7 +79,7 @@ impl RaftCalls {
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
         let correlation = response.tag;
         let Sent { api, peer, is_told } = self.sent.remove(&correlation)?;
-        let result = decode(api, response).map_err(|why| match why {
+        let result = decode(api, response).map_err(|error| match error {
             CallError::UnsupportedVersion => Unheard::UnsupportedVersion,
             CallError::Refused => Unheard::Refused,
             _ => Unheard::Unreachable,

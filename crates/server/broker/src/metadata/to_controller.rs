@@ -142,8 +142,8 @@ impl ToController {
         let taken = match peer_response.result {
             Err(CallError::UnsupportedVersion) => Err(ErrorCode::UnsupportedVersion),
             Err(CallError::Overloaded) => Err(ErrorCode::RequestTimedOut),
-            Err(why) => {
-                debug!(api = %call.request.api(), ?why, "the controller did not respond");
+            Err(reason) => {
+                debug!(api = %call.request.api(), "why" = ?reason, "the controller did not respond");
                 return self.again(call, now, out);
             }
             Ok(raw) if enveloped => open_envelope(raw, &call),

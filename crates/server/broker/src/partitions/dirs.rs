@@ -66,8 +66,8 @@ impl Dir {
 
     /// Fails if a sync has failed while a log was opened.
     pub(super) fn check_syncs(&self) -> Result<(), Fault> {
-        self.failed_sync.get().map_or(Ok(()), |why| {
-            let error = std::io::Error::other(format!("an earlier sync failed: {why}"));
+        self.failed_sync.get().map_or(Ok(()), |reason| {
+            let error = std::io::Error::other(format!("an earlier sync failed: {reason}"));
             Err(Fault::new(self.log_dir.path(), error))
         })
     }
@@ -367,8 +367,8 @@ impl Partitions {
         out.post(MovesEvent::Look);
         out.post(LifecycleEvent::DirectoryFailed(dir.id));
         if !self.dirs.any_online() {
-            let why = "every log directory has failed".to_owned();
-            out.post(Post::Halt(why));
+            let reason = "every log directory has failed".to_owned();
+            out.post(Post::Halt(reason));
         }
     }
 
@@ -418,7 +418,7 @@ impl Partitions {
     /// The error code and message for a rejected append.
     pub(crate) fn refusal(&self, refused: AppendRefused, out: &mut Outbox) -> (ErrorCode, String) {
         match refused {
-            AppendRefused::Refused(code, why) => (code, why),
+            AppendRefused::Refused(code, reason) => (code, reason),
             AppendRefused::Fault(fault) => {
                 self.on_fault(fault, out);
                 (ErrorCode::KafkaStorageError, String::new())

@@ -74,7 +74,7 @@ impl Partitions {
 
     /// The partition, or the error for a partition that is not hosted here.
     pub(crate) fn find(&self, id: TopicIdPartition) -> Result<Arc<Hosted>, ErrorCode> {
-        self.hosted(id).ok_or_else(|| self.view.why_not_hosted(id))
+        self.hosted(id).ok_or_else(|| self.view.not_hosted_error(id))
     }
 
     /// Like `find`, by topic name.

@@ -195,8 +195,8 @@ impl PaceWatch {
         let path = dirs.get(index).log_dir.path();
         let is_responsive = |dir: &Dir| !dir.is_offline() && !dir.pace.is_silent();
         if dirs.all().iter().any(is_responsive) {
-            let why = std::io::ErrorKind::TimedOut.into();
-            return self.partitions.take_offline(&Fault::new(path, why), out);
+            let error = std::io::ErrorKind::TimedOut.into();
+            return self.partitions.take_offline(&Fault::new(path, error), out);
         }
         if !std::mem::replace(&mut self.gave_way, true) {
             warn!(

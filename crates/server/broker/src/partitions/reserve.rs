@@ -293,10 +293,10 @@ impl Reserve {
         self.retry(create, || self.release_spare(used) || self.release(used))
     }
 
-    fn note_full(&self, why: impl Display) {
+    fn note_full(&self, reason: impl Display) {
         if !self.is_full.swap(true, Ordering::AcqRel) {
             error!(
-                "no space in {}: {why}. Records are rejected until space is freed; reads, deletions and metadata \
+                "no space in {}: {reason}. Records are rejected until space is freed; reads, deletions and metadata \
                  changes continue",
                 self.dir.display()
             );
@@ -317,7 +317,7 @@ impl Reserve {
         loop {
             let done = work();
             match &done {
-                Err(why) if is_full(why) => self.note_full(why),
+                Err(error) if is_full(error) => self.note_full(error),
                 _ => return done,
             }
             if !release() {
@@ -334,15 +334,15 @@ impl Reserve {
         write: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         if self.is_full() && !self.has_room() {
-            let why = format!("no space in {} for records", self.dir.display());
-            return Err(io::Error::new(ErrorKind::StorageFull, why));
+            let reason = format!("no space in {} for records", self.dir.display());
+            return Err(io::Error::new(ErrorKind::StorageFull, reason));
         }
         let done = write();
         match &done {
             Ok(()) => _ = self.written.of(stripe).fetch_add(len, Ordering::Relaxed),
-            Err(why) if is_full(why) => {
+            Err(reason) if is_full(reason) => {
                 self.failed_write_max.fetch_max(len, Ordering::AcqRel);
-                self.note_full(why);
+                self.note_full(reason);
             }
             Err(_) => {}
         }

@@ -57,9 +57,9 @@ impl RemoteReads {
         let (reads, hosted) = (self.clone(), lookup.hosted.clone());
         let dir = hosted.dir();
         let then = move |result: Result<LookupOutcome, Unreadable>, now: Now, out: &mut Outbox| {
-            let outcome = result.unwrap_or_else(|why| {
-                reads.report(&hosted, "look up an offset in remote storage", &why, now);
-                Err(why.code().into())
+            let outcome = result.unwrap_or_else(|error| {
+                reads.report(&hosted, "look up an offset in remote storage", &error, now);
+                Err(error.code().into())
             });
             then(outcome, now, out);
         };

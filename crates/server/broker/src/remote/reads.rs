@@ -197,7 +197,7 @@ impl RemoteReads {
             hosted.partition.id,
             LogReader::clone(&hosted.partition.reader()),
         );
-        let failed = |why: Unreadable| RemoteRead::Failed(self.failed(hosted, &why, now));
+        let failed = |error: Unreadable| RemoteRead::Failed(self.failed(hosted, &error, now));
         let Piece { segment, end } = self.piece(id, &log, range.offset).map_err(failed)?;
         let key = ReadKey {
             partition: id,
@@ -324,7 +324,7 @@ impl RemoteReads {
         now: Now,
         out: &mut Outbox,
     ) {
-        let result = result.map_err(|why| self.failed(hosted, &why, now));
+        let result = result.map_err(|error| self.failed(hosted, &error, now));
         self.downloads().finish(key, result, now.mono);
         if let Some(waiting) = self.waiting.upgrade() {
             waiting.wake(key.partition, out);
@@ -332,21 +332,21 @@ impl RemoteReads {
     }
 
     /// Counts and logs a failed read, and returns its error code.
-    fn failed(&self, hosted: &Hosted, why: &Unreadable, now: Now) -> ErrorCode {
-        if !why.is_ordinary() {
+    fn failed(&self, hosted: &Hosted, error: &Unreadable, now: Now) -> ErrorCode {
+        if !error.is_ordinary() {
             hosted.traffic.remote_fetches.one();
             hosted.traffic.failed_remote_fetches.one();
         }
-        self.report(hosted, "read from remote storage", why, now);
-        why.code()
+        self.report(hosted, "read from remote storage", error, now);
+        error.code()
     }
 
     /// Logs a failure, unless another one was logged recently.
-    pub(crate) fn report(&self, hosted: &Hosted, what: &str, why: &Unreadable, now: Now) {
+    pub(crate) fn report(&self, hosted: &Hosted, what: &str, error: &Unreadable, now: Now) {
         let mut quiet_until = self.quiet_until.lock().expect("no panic while held");
-        if !why.is_ordinary() && now.mono >= *quiet_until {
+        if !error.is_ordinary() && now.mono >= *quiet_until {
             *quiet_until = now.mono + WARN_INTERVAL;
-            warn!(partition = %hosted.partition.name, "cannot {what}: {why}");
+            warn!(partition = %hosted.partition.name, "cannot {what}: {error}");
         }
     }
 
@@ -386,7 +386,7 @@ impl RemoteReads {
 fn local_failure(error: ReadError) -> RemoteError {
     RemoteError::Local(match error {
         ReadError::OutOfRange => "it was deleted".into(),
-        ReadError::Corrupt(why) => why,
+        ReadError::Corrupt(reason) => reason,
         ReadError::Fault(fault) => fault.to_string(),
     })
 }

@@ -574,7 +574,7 @@ impl ShareLeader {
     pub fn check_leadership(&self) -> Result<(), ErrorCode> {
         let partitions = &self.waiting.partitions;
         let hosted = partitions.hosted_open(self.id);
-        let hosted = hosted.ok_or_else(|| partitions.view.why_not_hosted(self.id))?;
+        let hosted = hosted.ok_or_else(|| partitions.view.not_hosted_error(self.id))?;
         let epoch = hosted.partition.leader_view()?.leader_epoch;
         if epoch == self.epoch && Arc::ptr_eq(&hosted, &self.hosted) {
             Ok(())

@@ -80,8 +80,8 @@ impl fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
-fn refuse<T>(why: impl Into<String>) -> Result<T, StartError> {
-    Err(StartError(why.into()))
+fn refuse<T>(reason: impl Into<String>) -> Result<T, StartError> {
+    Err(StartError(reason.into()))
 }
 
 /// Host facts that the I/O layer provides.
@@ -644,7 +644,7 @@ fn share_states(config: &NodeConfig, broker: &Broker, prng: &mut Prng) -> ShareS
 
 /// The records that an empty metadata log begins with.
 fn bootstrap_records(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VersionedRecord>, StartError> {
-    let unread = |why: String| StartError(format!("the bootstrap checkpoint can't be read: {why}"));
+    let unread = |reason: String| StartError(format!("the bootstrap checkpoint can't be read: {reason}"));
     let values = metadata_log::bootstrap_records(disk, log_dir);
     let values = values.map_err(|fault| unread(fault.to_string()))?;
     let records = values.iter().map(MetadataRecord::decode_with_version);

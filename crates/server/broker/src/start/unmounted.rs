@@ -38,7 +38,7 @@ pub(super) fn check_empty(
         .map_err(|fault| StartError(format!("the metadata log can't be read: {fault}")))?;
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
-    let why = match image.cluster.broker(config.node_id().0) {
+    let reason = match image.cluster.broker(config.node_id().0) {
         Some(_) => Missing::of(&image, config, &**disk, &formatted).told(locked),
         None if formatted.iter().any(|dir| holds_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
@@ -46,10 +46,10 @@ pub(super) fn check_empty(
         }
         None => None,
     };
-    match why {
+    match reason {
         None => Ok(()),
-        Some(why) => refuse(format!(
-            "{} is not formatted, and {why}: is its disk mounted? If the disk is new, run {} and start again",
+        Some(reason) => refuse(format!(
+            "{} is not formatted, and {reason}: is its disk mounted? If the disk is new, run {} and start again",
             empty.path().display(),
             format_command(config, locked)
         )),
@@ -160,7 +160,7 @@ fn last_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Ima
             ..Provenance::default()
         };
         let loaded = loader.load_snapshot(records, last);
-        loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+        loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         next = next.max(id.offset);
     }
     while next < log.end_offset() {
@@ -177,7 +177,7 @@ fn last_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Ima
                 timestamp: batch.append_timestamp,
             };
             let loaded = loader.load_batch(&decode(&batch.values)?, last);
-            loaded.map_err(|why| Fault::corrupt(why.to_string()))?;
+            loaded.map_err(|reason| Fault::corrupt(reason.to_string()))?;
         }
     }
     Ok(loader.image().clone())
@@ -186,5 +186,5 @@ fn last_image(config: &NodeConfig, disk: &Arc<dyn Disk>, now: Now) -> Result<Ima
 fn decode(values: &[Bytes]) -> Result<Vec<MetadataRecord>, Fault> {
     let records = values.iter().map(MetadataRecord::decode);
     let records: Result<Vec<_>, _> = records.collect();
-    records.map_err(|why| Fault::corrupt(format!("a metadata record can't be read: {why}")))
+    records.map_err(|reason| Fault::corrupt(format!("a metadata record can't be read: {reason}")))
 }

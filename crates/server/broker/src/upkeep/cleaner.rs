@@ -378,9 +378,9 @@ impl Cleaner {
             // The log was deleted or truncated. The next scan reconsiders it.
             CleanError::Gone => {}
             CleanError::Fault(fault) => self.broker.partitions.on_fault(fault, out),
-            CleanError::Uncleanable(why) => {
+            CleanError::Uncleanable(reason) => {
                 let name = &hosted.partition.name;
-                warn!(partition = %name, "the log will not be cleaned until the next restart: {why}");
+                warn!(partition = %name, "the log will not be cleaned until the next restart: {reason}");
                 lock(&self.pool.uncleanable).insert(id);
             }
         }

@@ -390,8 +390,8 @@ fn name_together(dir: &LogDir, new: &[Arc<Hosted>]) -> Result<(), Fault> {
 fn tell_retained(hosted: &Hosted, done: &Retained) {
     let name = &hosted.partition.name;
     if done.segments > 0 {
-        let why = done.reasons.join(", ");
-        info!(partition = %name, segments = done.segments, bytes = done.bytes, log_start = done.log_start.0, "retention dropped segments: {why}");
+        let reason = done.reasons.join(", ");
+        info!(partition = %name, segments = done.segments, bytes = done.bytes, log_start = done.log_start.0, "retention dropped segments: {reason}");
     }
     if let Some(time) = done.from_future {
         warn!(partition = %name, "records have future timestamps (up to {}): retention.ms uses the modification time of their file", time.0);
@@ -431,7 +431,7 @@ impl Mailbox for Housekeeper {
                 let written = self.write_snapshot(*builder, &image, now);
                 match &written {
                     Ok(()) => info!(offset = id.offset.0, "wrote a metadata snapshot"),
-                    Err(why) => warn!("a metadata snapshot was not written: {why}"),
+                    Err(reason) => warn!("a metadata snapshot was not written: {reason}"),
                 }
                 out.post(QuorumEvent::SnapshotWritten(id, written.is_ok()));
             }

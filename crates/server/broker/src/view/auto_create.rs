@@ -68,9 +68,9 @@ impl Then for InternalTopic {
         let passes = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
         let refused = body.topics.iter();
         for topic in refused.filter(|topic| !passes.contains(&topic.error_code)) {
-            let why = refusal(topic);
-            if self.0.creations.refuse(&topic.name, &why) {
-                warn!("{why}");
+            let reason = refusal(topic);
+            if self.0.creations.refuse(&topic.name, &reason) {
+                warn!("{reason}");
             }
         }
     }

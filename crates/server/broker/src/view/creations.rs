@@ -37,13 +37,13 @@ impl Creations {
     }
 
     /// Records a creation error, and returns whether it is new.
-    pub fn refuse(&self, name: &Str, why: &str) -> bool {
+    pub fn refuse(&self, name: &Str, reason: &str) -> bool {
         let mut refused = self.refused.lock().expect("no panic while held");
         if refused.len() >= TOPICS_MAX {
             refused.clear();
         }
-        let before = refused.insert(name.detached(), why.to_owned());
-        before.as_deref() != Some(why)
+        let before = refused.insert(name.detached(), reason.to_owned());
+        before.as_deref() != Some(reason)
     }
 
     /// Clears a topic's creation error.

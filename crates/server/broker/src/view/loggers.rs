@@ -136,8 +136,8 @@ fn check(
     operation: i8,
     level: Option<&str>,
 ) -> Result<Option<String>, Refusal> {
-    let request = |why: String| Err((ErrorCode::InvalidRequest, why));
-    let config = |why: String| Err((ErrorCode::InvalidConfig, why));
+    let request = |reason: String| Err((ErrorCode::InvalidRequest, reason));
+    let config = |reason: String| Err((ErrorCode::InvalidConfig, reason));
     let op = AlterOp::from_id(operation);
     if matches!(op, Some(AlterOp::Set | AlterOp::Delete)) && !known.contains_key(name) {
         return config(format!("Logger {name} does not exist!"));
@@ -262,10 +262,10 @@ mod tests {
             refused("nope", 0, Some("INFO")),
             (config, "Logger nope does not exist!".into())
         );
-        let (code, why) = refused(ROOT, 0, Some("LOUD"));
+        let (code, reason) = refused(ROOT, 0, Some("LOUD"));
         assert!(
-            code == config && why.starts_with("Cannot set the log level of root to LOUD"),
-            "{why}"
+            code == config && reason.starts_with("Cannot set the log level of root to LOUD"),
+            "{reason}"
         );
         for (name, operation) in [(ROOT, 1), (ROOT, 2), (ROOT, 3), (ROOT, 9)] {
             assert_eq!(refused(name, operation, None).0, ErrorCode::InvalidRequest);

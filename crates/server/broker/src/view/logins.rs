@@ -54,7 +54,7 @@ impl CurrentLogins {
                     info!(listener, "applied the changed login configuration");
                     logins.store(Arc::new(renewed));
                 }
-                Err(why) => warn!("keeping the previous login configuration: {why}"),
+                Err(reason) => warn!("keeping the previous login configuration: {reason}"),
             }
         }
     }

@@ -214,7 +214,7 @@ impl View {
     }
 
     /// The error for a partition that is not hosted here.
-    pub(crate) fn why_not_hosted(&self, id: TopicIdPartition) -> ErrorCode {
+    pub(crate) fn not_hosted_error(&self, id: TopicIdPartition) -> ErrorCode {
         let image = self.image.load();
         match image.topics.partition(id.topic_id, id.partition) {
             Some(_) => ErrorCode::NotLeaderOrFollower,

@@ -111,7 +111,7 @@ impl PeerLogins {
                     info!("new connections to other nodes use the changed login configuration");
                     kept.store(Arc::new(made));
                 }
-                Err(why) => warn!("keeping the previous login to other nodes: {why}"),
+                Err(reason) => warn!("keeping the previous login to other nodes: {reason}"),
             }
         }
     }
@@ -142,8 +142,8 @@ fn logins(
         }
         Ok(logins)
     });
-    logins.map(|logins| logins.map(Arc::new)).map_err(|why| {
-        format!("this node cannot authenticate to listener {listener} of other nodes with {mechanism_key}={mechanism}: {why}")
+    logins.map(|logins| logins.map(Arc::new)).map_err(|reason| {
+        format!("this node cannot authenticate to listener {listener} of other nodes with {mechanism_key}={mechanism}: {reason}")
     })
 }
 

@@ -70,9 +70,9 @@ impl Waiting {
                 Ok(appended)
             }
             Err(refused) => {
-                let (code, why) = self.partitions.refusal(refused, out);
+                let (code, reason) = self.partitions.refusal(refused, out);
                 hosted.traffic.not_appended(code, 0);
-                Err((code, why))
+                Err((code, reason))
             }
         }
     }

@@ -158,13 +158,13 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
     };
     let refused = ClusterAuthorizationFailed.code();
     for key in ["log.retention.ms", "no.such.key", "node.id"] {
-        let (code, why) = alter("bob", key);
-        assert_eq!(code, refused, "{key}: {why}");
-        assert!(!why.contains("file"), "{key}: {why}");
+        let (code, reason) = alter("bob", key);
+        assert_eq!(code, refused, "{key}: {reason}");
+        assert!(!reason.contains("file"), "{key}: {reason}");
     }
-    let (code, why) = alter("root", "log.retention.ms");
-    assert_eq!(code, ErrorCode::InvalidRequest.code(), "{why}");
-    assert!(why.contains("${file:") && !why.contains("471100"), "{why}");
+    let (code, reason) = alter("root", "log.retention.ms");
+    assert_eq!(code, ErrorCode::InvalidRequest.code(), "{reason}");
+    assert!(reason.contains("${file:") && !reason.contains("471100"), "{reason}");
 }
 
 /// Sends a request as a broker forwards it for a client.

@@ -131,7 +131,7 @@ impl Lone {
             match reply {
                 Reply::Now(frame) => drop(self.responses.insert((to.connection, to.sequence), frame)),
                 Reply::Parked | Reply::Held | Reply::Silent(_) => {}
-                Reply::Close(why) => panic!("the connection is closed: {why}"),
+                Reply::Close(reason) => panic!("the connection is closed: {reason}"),
             }
         }
         self.posts.extend(out.posts);
@@ -162,7 +162,7 @@ impl Lone {
             Post::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Post::Unfenced => self.serves = true,
             Post::WaiterDeadline | Post::Left => {}
-            Post::Halt(why) => panic!("the node halts: {why}"),
+            Post::Halt(reason) => panic!("the node halts: {reason}"),
             post => unreachable!("{post:?} is for a mailbox"),
         }
     }

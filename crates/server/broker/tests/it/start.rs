@@ -52,7 +52,7 @@ fn a_node_starts_without_a_free_byte_as_often_as_it_has_to() {
             at(life),
             &mut out,
         );
-        let parts = started.unwrap_or_else(|why| panic!("life {life}: {why}"));
+        let parts = started.unwrap_or_else(|reason| panic!("life {life}: {reason}"));
         assert!(!parts.quorum.is_finished(), "life {life}");
         drop((parts, out));
         // Other processes use all remaining space.

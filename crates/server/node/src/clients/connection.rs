@@ -82,8 +82,8 @@ pub async fn serve(
     match (ended, task.connection.refused()) {
         (Err(error), _) => debug!(%peer, %error, "connection lost"),
         (Ok(()), None) => debug!(%peer, "connection closed"),
-        (Ok(()), Some(why)) => {
-            task.say_refused(why);
+        (Ok(()), Some(reason)) => {
+            task.say_refused(reason);
             drop(task);
             // Boxed, so that its buffer is not part of every connection's task.
             Box::pin(close_gracefully(stream)).await;
@@ -226,21 +226,21 @@ impl Task {
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
-    fn say_refused(&self, why: &Refused) {
+    fn say_refused(&self, reason: &Refused) {
         let (peer, listener) = (self.peer.address, self.peer.end.listener);
         if self.peer.end.session.is_refused() {
             // The failed login is logged already.
-            return debug!(%peer, "connection closed: {why}");
+            return debug!(%peer, "connection closed: {reason}");
         }
-        let speaks_tls = matches!(why, Refused::FrameLength { announced, .. }
+        let speaks_tls = matches!(reason, Refused::FrameLength { announced, .. }
             if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
         let listener = self.edge.broker.view.listener_name(listener);
         match self.edge.client_error_is_due(peer.ip()) {
-            None => debug!(%peer, listener, "connection closed: {why}"),
+            None => debug!(%peer, listener, "connection closed: {reason}"),
             Some(count) if speaks_tls && self.tls.is_none() => {
                 warn!(%peer, listener, count, "connection closed: it speaks TLS, and this listener does not");
             }
-            Some(count) => warn!(%peer, listener, count, "connection closed: {why}"),
+            Some(count) => warn!(%peer, listener, count, "connection closed: {reason}"),
         }
     }
 

@@ -115,16 +115,16 @@ async fn accept_tls(
         .current()
         .takes_logins(view.listener_name(listener));
     // Boxed, since it is large and not needed any more when requests are served.
-    let why = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
+    let reason = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
         Ok(accepted) => return Some(accepted),
         Err(Refused::Gone) => return None,
-        Err(Refused::Because(why)) => why,
+        Err(Refused::Because(reason)) => reason,
     };
     edge.connections.refused(listener);
     if let Some(count) = edge.client_error_is_due(address.ip()) {
         let listener = edge.broker.view.listener_name(listener);
-        let why = why.escape_debug();
-        warn!(peer = %address, listener, count, "connection refused: {why}");
+        let reason = reason.escape_debug();
+        warn!(peer = %address, listener, count, "connection refused: {reason}");
     }
     None
 }
@@ -179,9 +179,9 @@ fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, edge: &Edg
     }
 }
 
-fn log_accept_error(edge: &Edge, why: &str) {
+fn log_accept_error(edge: &Edge, reason: &str) {
     if let Some(count) = edge.accept_errors.count((), edge.clock.now().mono) {
-        warn!(count, "connections were refused: {why}");
+        warn!(count, "connections were refused: {reason}");
     }
 }
 

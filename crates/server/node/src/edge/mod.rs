@@ -296,8 +296,8 @@ impl Edge {
                 send(senders.life.send(Life::Ready));
             }
             Post::Left => send(senders.life.send(Life::Left)),
-            Post::Halt(why) => {
-                tracing::error!("the node stops: {why}");
+            Post::Halt(reason) => {
+                tracing::error!("the node stops: {reason}");
                 send(senders.life.send(Life::Halt));
             }
         }

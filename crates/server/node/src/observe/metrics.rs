@@ -39,8 +39,8 @@ pub fn start(edge: &Arc<Edge>) -> Option<Server> {
             info!("metrics are served on {}", server.address());
             Some(server)
         }
-        Err(why) => {
-            warn!("there are no metrics: metrics.listener={listener}: {why}");
+        Err(reason) => {
+            warn!("there are no metrics: metrics.listener={listener}: {reason}");
             None
         }
     }

@@ -111,9 +111,9 @@ impl Task {
                     self.home.on_response(by.told(result));
                 }
                 Action::Close(Closed::Unused) => return false,
-                Action::Close(why) => {
+                Action::Close(reason) => {
                     self.disconnect();
-                    self.log_end(&why);
+                    self.log_end(&reason);
                 }
             }
         }
@@ -166,20 +166,20 @@ impl Task {
     fn on_error(&mut self, error: &io::Error) {
         self.disconnect();
         self.log_end(error);
-        let why = match error.kind() {
+        let reason = match error.kind() {
             io::ErrorKind::ConnectionRefused => CallError::Refused,
             _ => CallError::Unreachable,
         };
-        self.link.ended(why, self.clock.now().mono);
+        self.link.ended(reason, self.clock.now().mono);
     }
 
-    fn log_end(&mut self, why: &dyn std::fmt::Display) {
+    fn log_end(&mut self, reason: &dyn std::fmt::Display) {
         let (host, port, lane) = &self.target;
         let peer = format_args!("{host}:{port} ({lane:?})");
         if std::mem::replace(&mut self.is_logged, true) {
-            debug!(peer, "connection ended: {why}")
+            debug!(peer, "connection ended: {reason}")
         } else {
-            info!(peer, "failed to connect: {why}")
+            info!(peer, "failed to connect: {reason}")
         }
     }
 }
@@ -251,8 +251,8 @@ impl Open {
                     let read = read?;
                     *received += read;
                     if read == 0 {
-                        let why = "the peer closed the connection";
-                        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
+                        let reason = "the peer closed the connection";
+                        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
                     }
                     link.received(clock.now().mono);
                     return Ok(());

@@ -296,8 +296,8 @@ impl Node {
         let mut ready = Some(ready);
         loop {
             tokio::select! {
-                why = &mut told => {
-                    info!("stopping: {why}");
+                reason = &mut told => {
+                    info!("stopping: {reason}");
                     return Ok(self.leave().await);
                 }
                 life = self.life.recv() => match life {

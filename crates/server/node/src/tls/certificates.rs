@@ -376,7 +376,7 @@ fn of_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<Curre
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
     let made = has_tls.then(|| Current::new(config, references, METRICS))?;
     // A failure here does not prevent startup.
-    made.inspect_err(|why| warn!("{}", why.escape_debug())).ok()
+    made.inspect_err(|reason| warn!("{}", reason.escape_debug())).ok()
 }
 
 impl Certificates {

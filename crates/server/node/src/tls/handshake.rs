@@ -47,11 +47,11 @@ pub async fn accept(
         Ok(Ok(accepted)) => return Ok(accepted),
         Ok(Err((stream, refused))) => (stream, refused),
         Err(_) => {
-            let why = format!(
+            let reason = format!(
                 "the peer did not finish the TLS handshake within {} s",
                 LOGIN_MAX.as_secs()
             );
-            return Err(Refused::Because(why));
+            return Err(Refused::Because(reason));
         }
     };
     if let Some(stream) = stream {
@@ -91,9 +91,9 @@ async fn shake_hands(
             tls: Some(tls),
             certificate_name: name.map(|name| Principal::user(&name)),
         }),
-        Err(why) => {
+        Err(reason) => {
             tls.close(&stream);
-            Err((Some(stream), Refused::Because(why)))
+            Err((Some(stream), Refused::Because(reason)))
         }
     }
 }
@@ -152,8 +152,8 @@ pub fn reason(error: &io::Error) -> String {
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the peer requires a certificate, and this node has none".into()
         }
-        Error::PeerIncompatible(why) => {
-            format!("the peer and this node have no TLS version or algorithm in common: {why:?}")
+        Error::PeerIncompatible(reason) => {
+            format!("the peer and this node have no TLS version or algorithm in common: {reason:?}")
         }
         other => other.to_string(),
     }

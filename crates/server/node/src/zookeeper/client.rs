@@ -83,8 +83,8 @@ impl Client {
     ///
     /// Returns the reason why no connection was made.
     pub fn connect(&mut self, within: Duration, tries: usize) -> Result<(), String> {
-        if let Err(why) = &self.guard {
-            return Err(why.clone());
+        if let Err(reason) = &self.guard {
+            return Err(reason.clone());
         }
         let until = self.now() + within;
         let failures = tries.saturating_mul(self.session.address().servers.len());
@@ -195,8 +195,8 @@ impl Client {
         self.in_flight.start = self.in_flight.end;
     }
 
-    fn lose(&mut self, why: &dyn std::fmt::Display) {
-        self.trouble = why.to_string();
+    fn lose(&mut self, reason: &dyn std::fmt::Display) {
+        self.trouble = reason.to_string();
         self.failed += 1;
         self.was_unreachable = true;
         self.socket = None;
@@ -224,8 +224,8 @@ impl Client {
                     self.lose(&error);
                 }
             }
-            Action::Close(why) => {
-                self.trouble = why;
+            Action::Close(reason) => {
+                self.trouble = reason;
                 self.socket = None;
             }
             Action::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
@@ -248,7 +248,7 @@ impl Client {
                 let now = self.now();
                 self.session.prove(message.as_deref(), now);
             }
-            Err(why) => self.lose(&format!("authentication failed: {why}")),
+            Err(reason) => self.lose(&format!("authentication failed: {reason}")),
         }
     }
 
@@ -256,7 +256,7 @@ impl Client {
         let guard = self
             .guard
             .as_ref()
-            .map_err(|why| std::io::Error::other(why.clone()))?;
+            .map_err(|reason| std::io::Error::other(reason.clone()))?;
         let mut last = ErrorKind::NotFound.into();
         let mut addresses = (host, port).to_socket_addrs()?;
         while let Some(address) = addresses.next() {

@@ -54,7 +54,7 @@ fn end_on_signals() -> std::io::Result<Sender<()>> {
 
 pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
     let connect = &start.connect;
-    Address::parse(connect).map_err(|why| format!("zookeeper.connect={connect}: {}", why.0))
+    Address::parse(connect).map_err(|reason| format!("zookeeper.connect={connect}: {}", reason.0))
 }
 
 /// Makes a node with `zookeeper.connect` a member of a cluster, and returns its configuration and ZooKeeper session.
@@ -115,27 +115,27 @@ impl Entrance {
             let heard =
                 made.and_then(|()| member.appear(&mut self.client, self.clock.now().wall.0));
             match heard {
-                Err(MembershipError::Refused(why)) => Ok(Err(self.at_zookeeper(&why))),
+                Err(MembershipError::Refused(reason)) => Ok(Err(self.at_zookeeper(&reason))),
                 Err(other) => Err(self.at_zookeeper(&other)),
                 Ok(controllers) => Ok(Ok(controllers)),
             }
         });
-        let controllers = heard.unwrap_or_else(|why| {
-            warn!("cannot reach ZooKeeper: {why}. The node starts from the metadata on its disk");
+        let controllers = heard.unwrap_or_else(|reason| {
+            warn!("cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk");
             Ok(Addresses::new())
         })?;
         Ok((member, controllers))
     }
 
-    fn at_zookeeper(&self, why: &dyn std::fmt::Display) -> String {
-        format!("ZooKeeper at {}: {why}", self.client.address())
+    fn at_zookeeper(&self, reason: &dyn std::fmt::Display) -> String {
+        format!("ZooKeeper at {}: {reason}", self.client.address())
     }
 
     fn come_in(&mut self) -> Result<(Member, Addresses), String> {
         let within = self.start.connection_timeout;
-        self.client.connect(within, usize::MAX).map_err(|why| {
+        self.client.connect(within, usize::MAX).map_err(|reason| {
             format!(
-                "cannot reach ZooKeeper: {why}. A new node requires it; timed out after {} s \
+                "cannot reach ZooKeeper: {reason}. A new node requires it; timed out after {} s \
                  (zookeeper.connection.timeout.ms)",
                 within.as_secs()
             )
@@ -144,21 +144,21 @@ impl Entrance {
         let begun = self.clock.now().mono;
         let mut said = String::new();
         loop {
-            let why = match self.try_to_come_in(begun) {
+            let reason = match self.try_to_come_in(begun) {
                 Ok(entered) => {
                     let (cluster, node) = (&entered.0.cluster_id, entered.0.node);
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(entered);
                 }
-                Err(MembershipError::Refused(why)) => return Err(self.at_zookeeper(&why)),
+                Err(MembershipError::Refused(reason)) => return Err(self.at_zookeeper(&reason)),
                 Err(other) => self.at_zookeeper(&other),
             };
             if self.clock.now().mono.since(begun) > CLUSTER_MAX {
-                return Err(why);
+                return Err(reason);
             }
-            if said != why {
-                info!("waiting: {why}");
-                said = why;
+            if said != reason {
+                info!("waiting: {reason}");
+                said = reason;
             }
             std::thread::sleep(PAUSE);
         }
@@ -196,8 +196,8 @@ impl Entrance {
     fn wait_for_restore(&mut self, connected: Instant) -> Result<(), MembershipError> {
         let is_early = self.clock.now().mono.since(connected) < RESTORE_MAX;
         if is_early && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
-            let why = "it has just become reachable and has no cluster, but existing nodes may still register one";
-            return Err(MembershipError::Waits(why.into()));
+            let reason = "it has just become reachable and has no cluster, but existing nodes may still register one";
+            return Err(MembershipError::Waits(reason.into()));
         }
         Ok(())
     }

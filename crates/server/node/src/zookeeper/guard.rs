@@ -107,7 +107,7 @@ fn tls(
     }
     let given = |key: &str| options.tls_value(&|key| keys.get(key).map(str::to_owned), key);
     let tls = ClientTls::new(&given, &|path| std::fs::read(path));
-    tls.map(Some).map_err(|why| format!("zookeeper.{why}"))
+    tls.map(Some).map_err(|reason| format!("zookeeper.{reason}"))
 }
 
 fn logins(
@@ -120,7 +120,7 @@ fn logins(
     let Some(path) = options.login_config.as_ref().filter(|_| !is_off) else {
         return Ok(None);
     };
-    let within = |why: String| format!("{}: {why}", path.display());
+    let within = |reason: String| format!("{}: {reason}", path.display());
     let text = std::fs::read_to_string(path).map_err(|error| within(error.to_string()))?;
     let file = JaasFile::parse(&text).map_err(|error| within(error.to_string()))?;
     let section = keys.get("sasl.clientconfig").unwrap_or(SECTION);
@@ -135,7 +135,7 @@ fn logins(
     let logins = ZooKeeperLogins::new(line, service, random, &milena_kerberos::system());
     logins
         .map(Some)
-        .map_err(|why| within(format!("section {section}: {why}")))
+        .map_err(|reason| within(format!("section {section}: {reason}")))
 }
 
 /// A connection to a ZooKeeper.

@@ -89,9 +89,9 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
         let mut is_heard = true;
         loop {
             let visit = register.visit(&mut client, edge.clock.now());
-            if let Err(MembershipError::Refused(why)) = &visit {
+            if let Err(MembershipError::Refused(reason)) = &visit {
                 let address = client.address();
-                edge.post(Post::Halt(format!("ZooKeeper at {address}: {why}")));
+                edge.post(Post::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
             say(&client, &visit, &mut is_heard);
@@ -120,9 +120,9 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
 fn say(client: &Client, visit: &Result<NextSync, MembershipError>, is_heard: &mut bool) {
     let address = client.address();
     match (visit, *is_heard) {
-        (Err(why), true) => {
+        (Err(reason), true) => {
             warn!(
-                "ZooKeeper at {address}: {why}. The node keeps running, but new nodes cannot join"
+                "ZooKeeper at {address}: {reason}. The node keeps running, but new nodes cannot join"
             );
         }
         (Ok(_), false) => info!("ZooKeeper at {address} is reachable again"),

@@ -37,7 +37,7 @@ pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, St
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
     let connected = client.connect(start.connection_timeout, usize::MAX);
-    connected.map_err(|why| format!("no ZooKeeper: {why}"))?;
+    connected.map_err(|reason| format!("no ZooKeeper: {reason}"))?;
     Ok(Box::new(InZooKeeper {
         start,
         client,
@@ -48,8 +48,8 @@ pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, St
 }
 
 impl InZooKeeper {
-    fn at_zookeeper(&self, why: &dyn std::fmt::Display) -> String {
-        format!("ZooKeeper at {}: {why}", self.client.address())
+    fn at_zookeeper(&self, reason: &dyn std::fmt::Display) -> String {
+        format!("ZooKeeper at {}: {reason}", self.client.address())
     }
 }
 
@@ -66,7 +66,7 @@ impl OldCluster for InZooKeeper {
     }
 
     fn count_brokers(mut self: Box<Self>) -> Result<usize, String> {
-        let brokers = running(&mut self.client).map_err(|why| self.at_zookeeper(&why));
+        let brokers = running(&mut self.client).map_err(|reason| self.at_zookeeper(&reason));
         self.client.close();
         Ok(brokers?.len())
     }
@@ -83,7 +83,7 @@ impl OldCluster for InZooKeeper {
                 let running = running(tree)?;
                 Ok(MigrationPreview { found, running })
             });
-        looked.map_err(|why| self.at_zookeeper(&why))
+        looked.map_err(|reason| self.at_zookeeper(&reason))
     }
 
     fn format(
@@ -94,7 +94,7 @@ impl OldCluster for InZooKeeper {
         let now = self.clock.now();
         let (tree, prng) = (&mut self.client, &mut self.prng);
         let formatted = format_by_hand(tree, &self.disk, request, options, prng, now);
-        let formatted = formatted.map_err(|why| self.at_zookeeper(&why))?;
+        let formatted = formatted.map_err(|reason| self.at_zookeeper(&reason))?;
         self.client.close();
         Ok(formatted)
     }
@@ -106,28 +106,28 @@ impl OldCluster for InZooKeeper {
         say: &dyn Fn(&str),
     ) -> Result<(), String> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
-        let id = id.map_err(|why| self.at_zookeeper(&why))?;
+        let id = id.map_err(|reason| self.at_zookeeper(&reason))?;
         let begun = self.clock.now().mono;
         let mut is_said = false;
         loop {
             let told = tell_last(&mut self.client, &id, image);
             let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
             match told {
-                Err(MembershipError::Waits(why)) if !is_over => {
+                Err(MembershipError::Waits(reason)) if !is_over => {
                     if !std::mem::replace(&mut is_said, true) {
-                        say(&why);
+                        say(&reason);
                     }
                     std::thread::sleep(PAUSE);
                     self.client.look();
                 }
-                told => return told.map_err(|why| self.at_zookeeper(&why)),
+                told => return told.map_err(|reason| self.at_zookeeper(&reason)),
             }
         }
     }
 
     fn note_returned(mut self: Box<Self>, node: i32, is_last: bool) -> Result<Vec<i32>, String> {
         let left = note_returned(&mut self.client, node, is_last);
-        let left = left.map_err(|why| self.at_zookeeper(&why))?;
+        let left = left.map_err(|reason| self.at_zookeeper(&reason))?;
         self.client.close();
         Ok(left)
     }

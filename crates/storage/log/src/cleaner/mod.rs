@@ -77,7 +77,7 @@ impl fmt::Display for CleanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             CleanError::Gone => f.write_str("the log changed while it was cleaned"),
-            CleanError::Uncleanable(why) => f.write_str(why),
+            CleanError::Uncleanable(reason) => f.write_str(reason),
             CleanError::Fault(fault) => fault.fmt(f),
         }
     }

@@ -115,13 +115,13 @@ impl Log {
         self.check_writable()?;
         let mut done = Retained::default();
         let start = self.log_start();
-        let why = || format!("they are below the log start offset {start}");
+        let reason = || format!("they are below the log start offset {start}");
         let mut check = Check {
             now,
             high_watermark,
             removal: Removal::Records,
         };
-        self.drop_while(&mut done, check, why, |_, next| {
+        self.drop_while(&mut done, check, reason, |_, next| {
             Ok(next.is_some_and(|next| next <= start))
         })?;
         let options = &self.options;
@@ -140,8 +140,8 @@ impl Log {
         };
         if let Some(bytes_max) = bytes_max {
             let mut excess = self.size_bytes().saturating_sub(bytes_max);
-            let why = || format!("{prefix}retention.bytes is {bytes_max}");
-            self.drop_while(&mut done, check, why, |segment, _| {
+            let reason = || format!("{prefix}retention.bytes is {bytes_max}");
+            self.drop_while(&mut done, check, reason, |segment, _| {
                 let size = u64::from(segment.size());
                 let goes = excess >= size && excess > 0;
                 excess = excess.saturating_sub(size);
@@ -149,14 +149,14 @@ impl Log {
             })?;
         }
         if let Some(ms_max) = ms_max {
-            let why = || format!("{prefix}retention.ms is {ms_max}");
+            let reason = || format!("{prefix}retention.ms is {ms_max}");
             let mut from_future = None;
             // Records with old timestamps would otherwise become a remote segment at every check.
             let arrival = match check.removal {
                 Removal::LocalCopy => self.first_arrival()?,
                 Removal::Records => Timestamp::NONE,
             };
-            self.drop_while(&mut done, check, why, |segment, next| {
+            self.drop_while(&mut done, check, reason, |segment, next| {
                 let newest = segment.age_timestamp()?;
                 let time = if newest > now.wall {
                     from_future = Some((segment.base(), newest));
@@ -193,7 +193,7 @@ impl Log {
         &mut self,
         done: &mut Retained,
         check: Check,
-        why: impl FnOnce() -> String,
+        reason: impl FnOnce() -> String,
         mut goes: impl FnMut(&Segment, Option<Offset>) -> std::io::Result<bool>,
     ) -> Result<(), Fault> {
         let segments = self.shared.segments.load_full();
@@ -240,7 +240,7 @@ impl Log {
                 rolled => done.rolled = rolled?,
             }
         }
-        done.reasons.push(why());
+        done.reasons.push(reason());
         done.segments += count;
         done.bytes += segments[..count]
             .iter()

@@ -98,8 +98,8 @@ impl Talk {
                 "ran an external login step".to_owned()
             }
             Action::Response(number, Ok(_)) => format!("{number} answered"),
-            Action::Response(number, Err(why)) => format!("{number} {why:?}"),
-            Action::Close(why) => format!("close: {why}"),
+            Action::Response(number, Err(reason)) => format!("{number} {reason:?}"),
+            Action::Close(reason) => format!("close: {reason}"),
         }
     }
 }

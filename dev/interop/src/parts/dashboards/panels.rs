@@ -53,8 +53,8 @@ pub fn run() -> Result<(), String> {
     if missing.is_empty() {
         let count = queried(&list).count();
         println!("  {count} metrics of four dashboards are there");
-        for (name, why) in NOT_OURS {
-            println!("  {name}… is left out: {why}");
+        for (name, reason) in NOT_OURS {
+            println!("  {name}… is left out: {reason}");
         }
         Ok(())
     } else {

@@ -69,7 +69,7 @@ impl Story<'_> {
         let command = command_of(self.place.release, maker, &self.place.properties())?;
         let server = Server::spawn(maker, command, self.place.port, &log)?;
         let told = self.tell(end);
-        let shown = told.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
+        let shown = told.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
         server.end(end)?;
         let read = dump::all(self.tools, &self.place.data())?;
         let compared = self.shown.as_ref().map_or(0, |shown| shown.records.len());

@@ -23,7 +23,7 @@ pub fn run() -> Result<(), String> {
     for protocol in ["classic", "consumer"] {
         let checked = facts(&node, protocol);
         checked
-            .map_err(|why| format!("{protocol}: {why}\n-- the broker said:\n{}", node.said()))?;
+            .map_err(|reason| format!("{protocol}: {reason}\n-- the broker said:\n{}", node.said()))?;
     }
     node.stop()
 }

@@ -26,7 +26,7 @@ pub fn run() -> Result<(), String> {
     for maker in [Maker::Kafka, Maker::Milena] {
         node.hand_over_to(maker)?;
         let taken = taken_over(&node, &mut client, produced + RECORDS);
-        taken.map_err(|why| format!("{maker:?} took over: {why}\n-- it said:\n{}", node.said()))?;
+        taken.map_err(|reason| format!("{maker:?} took over: {reason}\n-- it said:\n{}", node.said()))?;
         produced += RECORDS;
     }
     let after = client.report()?;

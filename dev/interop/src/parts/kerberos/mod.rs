@@ -68,7 +68,7 @@ fn told_by(maker: Maker, realm: &Realm) -> Result<String, String> {
     let node = with_options(command(maker, &path)?, &options(realm));
     let server = Server::spawn(maker, node, place.port, &place.root.path().join("log"))?;
     let told = told(&place, port, realm);
-    let told = told.map_err(|why| format!("{why}\n-- {maker:?} said:\n{}", server.said()))?;
+    let told = told.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
     server.end(End::Clean)?;
     Ok(told)
 }

@@ -105,8 +105,8 @@ impl Realm {
         if output.status.success() {
             Ok(())
         } else {
-            let why = String::from_utf8_lossy(&output.stderr);
-            Err(format!("{program} {words:?}: {why}"))
+            let reason = String::from_utf8_lossy(&output.stderr);
+            Err(format!("{program} {words:?}: {reason}"))
         }
     }
 }

@@ -303,17 +303,17 @@ impl Cluster {
                 Ok(None) if Instant::now() < deadline => {}
                 Err(_) if Instant::now() < deadline => {}
                 Ok(None) => return Err(self.report(&format!("waited in vain until {what}"))),
-                Err(why) => {
-                    return Err(self.report(&format!("waited in vain until {what}: {why}")));
+                Err(reason) => {
+                    return Err(self.report(&format!("waited in vain until {what}: {reason}")));
                 }
             }
             sleep(PAUSE);
         }
     }
 
-    /// Returns `why` with the last log lines of each running node.
-    pub fn report(&self, why: &str) -> String {
-        let mut text = why.to_owned();
+    /// Returns `reason` with the last log lines of each running node.
+    pub fn report(&self, reason: &str) -> String {
+        let mut text = reason.to_owned();
         for node in &self.nodes {
             if let Some(server) = &node.server {
                 let said = server.said();

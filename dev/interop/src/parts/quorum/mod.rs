@@ -57,7 +57,7 @@ fn mixed_voters() -> Result<(), String> {
         .and_then(|()| a_milena_broker_leaves(&mut cluster))
         .and_then(|()| the_quorum_becomes_dynamic(&cluster))
         .and_then(|()| the_leader_is_killed(&mut cluster));
-    told.map_err(|why| cluster.report(&why))?;
+    told.map_err(|reason| cluster.report(&reason))?;
     for id in [1, 2, 3, 4] {
         if cluster.runs(id) {
             cluster.end(id, End::Killed)?;
@@ -223,7 +223,7 @@ fn a_kafka_broker_under_milena() -> Result<(), String> {
         .and_then(|()| a_kafka_broker_is_killed(&mut cluster))
         .and_then(|()| a_kafka_broker_leaves(&mut cluster))
         .and_then(|()| voters_come_and_go(&mut cluster));
-    told.map_err(|why| cluster.report(&why))
+    told.map_err(|reason| cluster.report(&reason))
 }
 
 fn a_kafka_broker_joins(cluster: &mut Cluster) -> Result<(), String> {

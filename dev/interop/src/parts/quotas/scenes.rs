@@ -254,7 +254,7 @@ fn produce(wire: &mut Wire, bytes: usize) -> Result<i64, String> {
         value: Some(&value),
         ..NewRecord::default()
     };
-    batch.append(record).map_err(|why| format!("{why:?}"))?;
+    batch.append(record).map_err(|reason| format!("{reason:?}"))?;
     let data = PartitionProduceData {
         index: 0,
         records: Some(Records::Bytes(batch.build().to_bytes())),

@@ -37,7 +37,7 @@ pub fn run() -> Result<(), String> {
     let command = command_of(java::KAFKA, Maker::Kafka, &file)?;
     let new = Server::spawn(Maker::Kafka, command, old.port, &dir.join("new.log"))?;
     let used = use_new(&at, &said);
-    used.map_err(|why| format!("{why}\n{}", new.said()))?;
+    used.map_err(|reason| format!("{reason}\n{}", new.said()))?;
     println!("  Apache Kafka 4 goes on where 3.9.2 stopped");
     new.end(End::Clean)
 }

@@ -42,7 +42,7 @@ pub fn run() -> Result<(), String> {
         }
         node.serves()?;
         let went_on = check(&node.address());
-        went_on.map_err(|why| format!("round {round}: {why}"))?;
+        went_on.map_err(|reason| format!("round {round}: {reason}"))?;
         node.kill()?;
         zookeeper.go()?;
     }

@@ -25,7 +25,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(KAFKA, &[KAFKA, MILENA])?;
-    scenario(&mut cluster, bucket.path()).map_err(|why| cluster.report(&why))?;
+    scenario(&mut cluster, bucket.path()).map_err(|reason| cluster.report(&reason))?;
     for (id, ..) in NODES {
         cluster.end(id, End::Killed)?;
     }

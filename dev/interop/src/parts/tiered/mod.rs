@@ -39,7 +39,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(NODE)?;
         cluster.wait_alive(NODE, &[NODE])?;
         let done = upload_and_read(&cluster, &mut topic, bucket.path());
-        done.map_err(|why| cluster.report(&format!("{maker:?}: {why}")))?;
+        done.map_err(|reason| cluster.report(&format!("{maker:?}: {reason}")))?;
         println!(
             "  {maker:?} uploaded its records and read all {} from the bucket",
             topic.values.len()

@@ -101,7 +101,7 @@ fn node_on_minio() -> Result<(), String> {
     let mut cluster = Cluster::new(true, &[(NODE, Maker::Milena, Roles::Both)])
         .with(format!("{FAST}{store}{backoff}\n"));
     cluster.format(NODE, Voters::Static)?;
-    outage(&mut cluster, directory.path(), port).map_err(|why| cluster.report(&why))?;
+    outage(&mut cluster, directory.path(), port).map_err(|reason| cluster.report(&reason))?;
     println!(
         "  a node on MinIO keeps its records during an outage, uploads them afterwards, and reads all"
     );

@@ -41,7 +41,7 @@ pub fn whole() -> Result<(), String> {
 
 fn each(size: Size) -> Result<(), String> {
     ALL.into_iter()
-        .try_for_each(|by| run(by, size).map_err(|why| format!("{by:?}: {why}")))
+        .try_for_each(|by| run(by, size).map_err(|reason| format!("{by:?}: {reason}")))
 }
 
 fn run(by: By, size: Size) -> Result<(), String> {
@@ -65,7 +65,7 @@ fn run(by: By, size: Size) -> Result<(), String> {
     }
     let server = run.copy(server)?;
     let checked = run.check();
-    checked.map_err(|why| format!("{why}\n-- the broker said:\n{}", server.said()))?;
+    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
     server.end(End::Clean)
 }
 
@@ -146,7 +146,7 @@ impl Run {
         while self.copied + copier.copied < until {
             let said = copier.next(self.deadline);
             let so_far = self.copied + copier.copied;
-            match said.map_err(|why| format!("{why}, after {so_far} records"))? {
+            match said.map_err(|reason| format!("{reason}, after {so_far} records"))? {
                 Said::Copied(count) => copier.copied = count,
                 Said::Done => return Ok(Left::Done),
             }

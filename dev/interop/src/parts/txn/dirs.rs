@@ -38,7 +38,7 @@ pub fn run() -> Result<(), String> {
         let mut journey = Journey { place, lives: 0 };
         journey
             .run(first, second, end)
-            .map_err(|why| format!("from {first:?} ({end:?}) to {second:?}: {why}"))?;
+            .map_err(|reason| format!("from {first:?} ({end:?}) to {second:?}: {reason}"))?;
         println!(
             "  {first:?} ends {end:?}, {second:?} goes on: 1 finished, 3 open and 1 late transaction as they should be, also back again"
         );
@@ -62,14 +62,14 @@ impl Journey {
         let server = self.start(first)?;
         let mut clients = Clients::start(&self.place.bootstrap())?;
         let said =
-            |why: String, server: &Server| format!("{why}\n-- the broker said:\n{}", server.said());
-        before(&mut clients).map_err(|why| said(why, &server))?;
+            |reason: String, server: &Server| format!("{reason}\n-- the broker said:\n{}", server.said());
+        before(&mut clients).map_err(|reason| said(reason, &server))?;
         server.end(end)?;
         let server = self.start(second)?;
-        after(&mut clients).map_err(|why| said(why, &server))?;
+        after(&mut clients).map_err(|reason| said(reason, &server))?;
         server.end(end)?;
         let server = self.start(first)?;
-        back(&mut clients).map_err(|why| said(why, &server))?;
+        back(&mut clients).map_err(|reason| said(reason, &server))?;
         server.end(End::Clean)
     }
 }

@@ -34,7 +34,7 @@ pub fn run() -> Result<(), String> {
     // Each broker hosts one of the topics.
     cluster.create(1, "milenas", "1")?;
     cluster.create(1, "kafkas", "2")?;
-    let told = transactions(&cluster).map_err(|why| cluster.report(&why));
+    let told = transactions(&cluster).map_err(|reason| cluster.report(&reason));
     let by = told?;
     println!(
         "  Milena and Apache Kafka in one cluster: {} transactions coordinated by Milena and {} by Apache Kafka, in partitions of both",

@@ -48,7 +48,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         while let Ok(record) = search
             .next()
             .await
-            .map_err(|why| io::Error::other(why.why))?
+            .map_err(|error| io::Error::other(error.message))?
         {
             let outcome = search.outcome(&record).await;
             pieces.send(line(&record, outcome)).await?;

@@ -87,13 +87,13 @@ async fn found(
                 pieces.send(row.into_string()).await?
             }
             Ok(Err(end)) => break Ok(end),
-            Err(why) => break Err(why),
+            Err(error) => break Err(error),
         }
     };
     pieces.send(TABLE_END).await?;
     let below = match ended {
         Ok(end) => summary(&search, end, topic, query),
-        Err(why) => trouble(&why),
+        Err(error) => trouble(&error),
     };
     pieces.send(below.into_string()).await
 }

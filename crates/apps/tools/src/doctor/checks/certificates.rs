@@ -70,9 +70,9 @@ pub fn of_file(config: &NodeConfig, report: &mut Report) {
             Ok(certificates) => certificates
                 .iter()
                 .for_each(|one| check_validity(listener, one, now, report)),
-            Err(why) => report.problem(
+            Err(reason) => report.problem(
                 ABOUT,
-                format!("Listener {listener} has no readable certificate: {why}."),
+                format!("Listener {listener} has no readable certificate: {reason}."),
                 "Correct its ssl.keystore settings.",
             ),
         }

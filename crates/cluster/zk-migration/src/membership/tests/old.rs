@@ -150,7 +150,7 @@ fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool
         }
     }
     let members = members.into_iter().collect::<Result<Vec<_>, _>>();
-    let members = members.unwrap_or_else(|why| panic!("{what}: {why}"));
+    let members = members.unwrap_or_else(|reason| panic!("{what}: {reason}"));
     assert_eq!(clusters(&members), BTreeSet::from([CLUSTER]), "{what}");
     check_taken_over([first, &second], what);
     check_kept(&second, &before, what);
@@ -243,10 +243,10 @@ fn an_old_broker_may_start_at_any_time() {
         let (session, leads) = broker.borrow().expect("it came");
         match booted {
             Ok(_) => assert!(!leads, "{nth}: both lead"),
-            Err(why) => {
-                let why = why.to_string();
-                let is_told = why.contains("broker 3 at kafka3:9092") || why.contains("controller");
-                assert!(is_told, "{nth}: {why}");
+            Err(reason) => {
+                let reason = reason.to_string();
+                let is_told = reason.contains("broker 3 at kafka3:9092") || reason.contains("controller");
+                assert!(is_told, "{nth}: {reason}");
                 zookeeper.borrow_mut().end_session(session);
                 machine.run(&zookeeper);
             }
@@ -354,8 +354,8 @@ fn check_refused(
 ) {
     let known = (zookeeper.borrow().listed(), files(machine));
     let refused = machine.boot(&mut Visitor::with(zookeeper, before));
-    let why = refused.expect_err(word).to_string();
-    assert!(why.contains(word), "{why}");
+    let reason = refused.expect_err(word).to_string();
+    assert!(reason.contains(word), "{reason}");
     let now = files(machine);
     assert_eq!((zookeeper.borrow().listed(), now), known, "{word}");
 }

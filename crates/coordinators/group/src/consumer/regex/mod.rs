@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn names_match_as_a_whole() {
         for (regex, yes, no) in MATCHES {
-            let parsed = Regex::parse(regex).unwrap_or_else(|why| panic!("{regex}: {why}"));
+            let parsed = Regex::parse(regex).unwrap_or_else(|reason| panic!("{regex}: {reason}"));
             for name in *yes {
                 assert!(parsed.matches(name), "{regex} matches {name}");
             }

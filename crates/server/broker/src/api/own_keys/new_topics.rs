@@ -53,11 +53,11 @@ pub(in crate::api) fn take_from_new_topics(
                 taken.insert(topic.name.clone(), ours);
                 true
             }
-            Err((code, why)) => {
+            Err((code, reason)) => {
                 refused.push(CreatableTopicResult {
                     name: topic.name.clone(),
                     error_code: code.code(),
-                    error_message: Some(why.into()),
+                    error_message: Some(reason.into()),
                     ..CreatableTopicResult::default()
                 });
                 false
@@ -85,13 +85,13 @@ fn check(
 ) -> Result<(), Refusal> {
     let name = &ours[0].name;
     if caller.version() < IDS_FROM {
-        let why = format!("{name} can only be set after the topic is created");
-        return Err(invalid(why));
+        let reason = format!("{name} can only be set after the topic is created");
+        return Err(invalid(reason));
     }
     let right = caller.need(Operation::AlterConfigs, Resource::Cluster);
     right.map_err(|code| {
-        let why = format!("{name} requires the ALTER_CONFIGS permission on the cluster");
-        (code, why)
+        let reason = format!("{name} requires the ALTER_CONFIGS permission on the cluster");
+        (code, reason)
     })?;
     let others = topic.configs.iter();
     let own: Own = others
@@ -101,7 +101,7 @@ fn check(
         let key = OwnKey::of(Owner::Topic, &config.name).expect("the key is Milena-specific");
         let value = config.value.as_deref();
         let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
-        key.check(value).map_err(|why| invalid(why.0))?;
+        key.check(value).map_err(|reason| invalid(reason.0))?;
         check_topic(view, &topic.name, &own, key, Some(value))?;
     }
     Ok(())
@@ -155,9 +155,9 @@ impl Then for Stored {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
         for told in response.responses.iter().filter(|told| told.error_code != 0) {
-            let why = told.error_message.as_deref().unwrap_or_default();
+            let reason = told.error_message.as_deref().unwrap_or_default();
             let code = told.error_code;
-            warn!("failed to store the configs of a new topic (error {code}): {why}");
+            warn!("failed to store the configs of a new topic (error {code}): {reason}");
         }
     }
 }

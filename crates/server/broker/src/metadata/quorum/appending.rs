@@ -111,7 +111,7 @@ impl Quorum {
                 for (at, (record, _)) in records.iter().enumerate() {
                     let offset = appended.first + at as i64;
                     let replayed = self.controller.replay(record, offset);
-                    replayed.map_err(|why| Fault::corrupt(why.to_string()))?;
+                    replayed.map_err(|reason| Fault::corrupt(reason.to_string()))?;
                 }
             }
             Err(NotAppended::Fault(fault)) => return Err(fault),

@@ -323,12 +323,12 @@ impl Start {
         };
         let state = match state {
             Ok(state) => state,
-            Err(why) => {
+            Err(error) => {
                 hosted.traffic.failed_remote_starts.one();
                 broker.remote_reads.report(
                     hosted,
                     "start the follower from remote storage",
-                    why,
+                    error,
                     now,
                 );
                 return Some(ActionOutcome::Again);

@@ -117,16 +117,16 @@ fn on_partition(
             let done = lowered.by(&hosted, || {
                 partition.truncate_to_divergence(position, divergence, now)
             });
-            let why = "truncated to the offset where the leader's log diverges";
-            truncated(broker, &hosted, position, done, why, out)
+            let reason = "truncated to the offset where the leader's log diverges";
+            truncated(broker, &hosted, position, done, reason, out)
         }
         FollowerAction::TruncateToHighWatermark { position } => {
             let partition = &hosted.partition;
             let done = lowered.by(&hosted, || {
                 partition.truncate_to_high_watermark(position, now)
             });
-            let why = "fetching old-format records above the high watermark again";
-            truncated(broker, &hosted, position, done, why, out)
+            let reason = "fetching old-format records above the high watermark again";
+            truncated(broker, &hosted, position, done, reason, out)
         }
     };
     fetcher.on_action_done(id, leader_epoch, settled, now.mono);
@@ -139,14 +139,14 @@ fn truncated(
     hosted: &Hosted,
     position: FetchPosition,
     done: Result<Truncation, AppendRefused>,
-    why: &str,
+    reason: &str,
     out: &mut Outbox,
 ) -> (Epoch, ActionOutcome) {
     let leader_epoch = position.leader_epoch;
     let end = done.as_ref().map_or(position.offset, |done| done.log_end);
     if end < position.offset {
         let (name, removed) = (&hosted.partition.name, position.offset.0 - end.0);
-        info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{why}");
+        info!(partition = %name, end = end.0, removed, epoch = leader_epoch.0, "{reason}");
     }
     let settled = settle(&broker.partitions, hosted, done.map(|_| 1), out);
     (leader_epoch, settled)
@@ -174,9 +174,9 @@ impl Copied<'_> {
         let copied_bytes = bytes.len() as u64;
         let batches = match check_replicated(bytes) {
             Ok(batches) => batches,
-            Err(why) => {
+            Err(reason) => {
                 let name = &self.hosted.partition.name;
-                warn!(partition = %name, "rejected the leader's response: {why}");
+                warn!(partition = %name, "rejected the leader's response: {reason}");
                 return ActionOutcome::Again;
             }
         };
@@ -232,9 +232,9 @@ pub(super) fn settle(
             ErrorCode::FencedLeaderEpoch | ErrorCode::OffsetOutOfRange,
             _,
         )) => ActionOutcome::Again,
-        Err(AppendRefused::Refused(code, why)) => {
+        Err(AppendRefused::Refused(code, reason)) => {
             let name = &hosted.partition.name;
-            warn!(partition = %name, "failed to append the leader's records: {} {why}", code.name());
+            warn!(partition = %name, "failed to append the leader's records: {} {reason}", code.name());
             ActionOutcome::Again
         }
         Err(AppendRefused::Fault(fault)) => {

@@ -110,7 +110,7 @@ impl DeadLetterWrite {
         let partition = self.leader.of.partition;
         let target = match Target::of(view, &rules.dead_letters, partition, now, out) {
             Ok(target) => target,
-            Err(Missing::Never(why)) => return self.give_up(&why, out),
+            Err(Missing::Never(reason)) => return self.give_up(&reason, out),
             Err(Missing::Now) => return self.retry_later(now, out),
         };
         let packing = Packing {
@@ -226,13 +226,13 @@ impl DeadLetterWrite {
     }
 
     /// Logs the offsets, so that an operator can still find the records in their own topic.
-    fn give_up(&self, why: &str, out: &mut Outbox) {
+    fn give_up(&self, reason: &str, out: &mut Outbox) {
         let (of, name) = (&self.leader.of, &self.leader.hosted.partition.name);
         let (first, last) = (self.next, self.letter.last);
         let counts = &self.leader.waiting.partitions.view.counts;
         let records = (last + 1 - first).max(0) as u64;
         counts.letters.lost(&of.group, records);
-        error!(group = %of.group, partition = %name, first, last, "Dead letters cannot be written: {why}");
+        error!(group = %of.group, partition = %name, first, last, "Dead letters cannot be written: {reason}");
         self.leader.dead_letter_written(self.letter.clone(), out);
     }
 }

@@ -98,7 +98,7 @@ fn size(original: Option<&Record>, about: &[(&str, String)]) -> usize {
 }
 
 fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a str, String)> {
-    let why = if letter.is_rejected {
+    let reason = if letter.is_rejected {
         "Offset rejected by client."
     } else {
         "Offset delivery count exceeded the threshold."
@@ -109,7 +109,7 @@ fn about<'a>(leader: &ShareLeader, letter: &DeadLetter, offset: i64) -> Vec<(&'a
         (OFFSET, offset.to_string()),
         (GROUP, leader.of.group.to_string()),
         (DELIVERY_COUNT, letter.deliveries.to_string()),
-        (MESSAGE, why.to_owned()),
+        (MESSAGE, reason.to_owned()),
     ]
 }
 

@@ -39,25 +39,25 @@ impl Target {
         let prefix = config.text("errors.deadletterqueue.topic.name.prefix");
         let prefix = prefix.unwrap_or_default();
         if name.starts_with("__") || !topics::is_legal(name) || !name.starts_with(prefix) {
-            let why = format!(
+            let reason = format!(
                 "{name:?} is not a valid dead-letter topic name: it must begin with {prefix:?}"
             );
-            return Err(Missing::Never(why));
+            return Err(Missing::Never(reason));
         }
         let image = view.image();
         let Some(topic) = image.topics.named(name) else {
             if !config.boolean("errors.deadletterqueue.auto.create.topics.enable") {
-                let why =
+                let reason =
                     format!("topic {name} does not exist, and automatic creation is disabled");
-                return Err(Missing::Never(why));
+                return Err(Missing::Never(reason));
             }
             create(view, name, now, out);
             return Err(Missing::Now);
         };
         let settings = view.topic_settings(&image, name);
         if !settings.errors_deadletterqueue_group_enable {
-            let why = format!("topic {name} has errors.deadletterqueue.group.enable=false");
-            return Err(Missing::Never(why));
+            let reason = format!("topic {name} has errors.deadletterqueue.group.enable=false");
+            return Err(Missing::Never(reason));
         }
         let index = partition.rem_euclid(topic.partitions.len().max(1) as i32);
         let leader = topic.partitions.get(&index).map(|assigned| assigned.leader);

@@ -193,21 +193,21 @@ impl Moves {
                     Stepped::Next(now.mono)
                 }
             }
-            Err(why) => self.failed(moving, why, now, out),
+            Err(error) => self.failed(moving, error, now, out),
         }
     }
 
-    fn failed(&self, moving: &Move, why: CopyError, now: Now, out: &mut Outbox) -> Stepped {
+    fn failed(&self, moving: &Move, error: CopyError, now: Now, out: &mut Outbox) -> Stepped {
         let again = now.mono + self.partitions.view.settings.replica_fetch_backoff;
-        match why {
+        match error {
             CopyError::Behind => {
                 reached("a copy is overtaken when it is to take over");
                 Stepped::Next(now.mono + BEHIND_PAUSE)
             }
             CopyError::Gone => Stepped::Cancelled,
-            CopyError::Unreadable(why) => {
+            CopyError::Unreadable(error) => {
                 let name = &moving.hosted.partition.name;
-                warn!(partition = %name, "failed to copy the log to another directory: {why}");
+                warn!(partition = %name, "failed to copy the log to another directory: {error}");
                 Stepped::Cancelled
             }
             CopyError::Fault(fault) => {
@@ -280,7 +280,7 @@ impl Moves {
         drop(log);
         let old = match replaced {
             Ok(old) => old,
-            Err(why) => return self.failed(moving, why, now, out),
+            Err(error) => return self.failed(moving, error, now, out),
         };
         hosted.set_future(None);
         let dir = dirs.get(to).log_dir.path().display();

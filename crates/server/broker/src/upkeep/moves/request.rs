@@ -98,7 +98,7 @@ impl Moves {
         let hosted = id.and_then(|id| Some((id, partitions.hosted(id)?)));
         let Some((id, hosted)) = hosted else {
             partitions.dirs.prefer(name.clone(), topic, to);
-            return Err(match id.map(|id| partitions.view.why_not_hosted(id)) {
+            return Err(match id.map(|id| partitions.view.not_hosted_error(id)) {
                 Some(ErrorCode::NotLeaderOrFollower) => ErrorCode::ReplicaNotAvailable,
                 _ => ErrorCode::UnknownTopicOrPartition,
             });

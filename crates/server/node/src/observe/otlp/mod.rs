@@ -29,7 +29,7 @@ pub async fn watch(edge: Arc<Edge>) {
     let settings = match Settings::read(&|name| std::env::var(name).ok(), &node) {
         Ok(Some(settings)) => Arc::new(settings),
         Ok(None) => return,
-        Err(why) => return warn!("the OTLP export is disabled: {why}"),
+        Err(reason) => return warn!("the OTLP export is disabled: {reason}"),
     };
     info!("metrics are sent to {}", settings.url.authority());
     let client = Client::new(Options {
@@ -47,10 +47,10 @@ pub async fn watch(edge: Arc<Edge>) {
         // A panic has already been logged, and the next collection may succeed.
         let mut push = push.unwrap_or_default();
         let next = due + settings.interval;
-        while let Err(why) = send(&client, &mut push, &settings).await {
+        while let Err(reason) = send(&client, &mut push, &settings).await {
             if let Some(count) = failures.count((), edge.clock.now().mono) {
                 let to = settings.url.authority();
-                warn!(count, "metrics can't be sent to {to}: {why}");
+                warn!(count, "metrics can't be sent to {to}: {reason}");
             }
             // The next push supersedes this one.
             if push.is_empty() || Instant::now() + AGAIN_AFTER >= next {

@@ -47,7 +47,7 @@ impl Settings {
             return Ok(None);
         };
         let url = Url::parse(endpoint.trim())
-            .map_err(|why| format!("the endpoint of OTEL_EXPORTER_OTLP_… {why}"))?;
+            .map_err(|reason| format!("the endpoint of OTEL_EXPORTER_OTLP_… {reason}"))?;
         if let Some(protocol) = of_metrics("PROTOCOL").filter(|name| name != "http/protobuf") {
             return Err(format!(
                 "OTEL_EXPORTER_OTLP_PROTOCOL={protocol}: only http/protobuf is supported"
@@ -192,8 +192,8 @@ mod tests {
             .collect();
         assert_eq!(good, [("Authorization", "Bearer x="), ("api-key", "k")]);
         for bad in ["hidden", "a=hidden%0d%0aX: y", "a b=hidden", "a=hidden%"] {
-            let why = headers(bad).err().expect(bad);
-            assert!(!why.contains("hidden"), "{why}");
+            let reason = headers(bad).err().expect(bad);
+            assert!(!reason.contains("hidden"), "{reason}");
         }
     }
 }

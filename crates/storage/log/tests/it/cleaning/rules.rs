@@ -413,7 +413,7 @@ fn a_cleaning_does_not_copy_damaged_batches() {
     bytes[last] ^= 1;
     std::fs::write(&path, &bytes).expect("it is written");
     match clean(&mut log, None, 2_000, &cleaner()) {
-        Err(CleanError::Uncleanable(why)) => assert!(why.contains("corrupt"), "{why}"),
+        Err(CleanError::Uncleanable(reason)) => assert!(reason.contains("corrupt"), "{reason}"),
         other => panic!("{other:?}"),
     }
 }
