@@ -60,9 +60,9 @@ impl Log {
     /// container's log merges both streams.
     pub fn announcer(&self) -> fn(&str) {
         if self.is_json {
-            |text| say(&json!({"level": "INFO", "message": text}))
+            |text| print_line(&json!({"level": "INFO", "message": text}))
         } else {
-            |text| say(&text)
+            |text| print_line(&text)
         }
     }
 }
@@ -74,7 +74,7 @@ pub fn has_separate_streams() -> bool {
     identity(stdout().as_fd()) != identity(stderr().as_fd())
 }
 
-fn say(line: &dyn Display) {
+fn print_line(line: &dyn Display) {
     // The server keeps running even if standard output is closed.
     let _ = writeln!(stdout(), "{line}");
 }

@@ -221,7 +221,7 @@ fn start_apps(
     ready: &Ready,
 ) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
-    let own = listeners.map(|(told, (name, host, port))| Own::new(name, told, (host, *port)));
+    let own = listeners.map(|(advertised, (name, host, port))| Own::new(name, advertised, (host, *port)));
     let own: Vec<Own> = own.collect();
     let registry = registry::start(config, &own, ready)
         .map_err(|reason| format!("cannot start the schema registry: {reason}"))

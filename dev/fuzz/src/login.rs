@@ -39,7 +39,7 @@ pub fn log_in(input: &[u8]) {
     for message in messages.split(|byte| *byte == NEXT).take(3) {
         let message = with_nonce(message, &nonce);
         match session.authenticate(&message, users(), now) {
-            AuthResult::Next(told, _) => nonce = nonce_in(&told),
+            AuthResult::Next(challenge, _) => nonce = nonce_in(&challenge),
             _ => return,
         }
     }

@@ -90,7 +90,7 @@ fn run(target: &Target, options: &Options) -> u64 {
     let mut most = 0;
     for _ in 0..options.cases {
         let input = mutate(&examples, &mut prng);
-        let guard = SayInput(target.name, &input);
+        let guard = PrintInputOnPanic(target.name, &input);
         let peak = peak_memory(|| (target.parse)(&input));
         let beyond = peak.bytes.saturating_sub(2 * input.len() as u64);
         assert!(beyond <= OWN_MEMORY_BYTES_MAX, "it took {beyond} bytes");
@@ -101,9 +101,9 @@ fn run(target: &Target, options: &Options) -> u64 {
 }
 
 /// Prints the input that made the target panic.
-struct SayInput<'a>(&'static str, &'a [u8]);
+struct PrintInputOnPanic<'a>(&'static str, &'a [u8]);
 
-impl Drop for SayInput<'_> {
+impl Drop for PrintInputOnPanic<'_> {
     fn drop(&mut self) {
         eprintln!(
             "{} failed with {:?}",

@@ -72,7 +72,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         mechanisms: vec!["SCRAM-SHA-256".into(), "GSSAPI".into()],
         ..SaslHandshakeResponse::default()
     };
-    let says = |message: &'static [u8]| {
+    let authenticate_response = |message: &'static [u8]| {
         let response = SaslAuthenticateResponse {
             auth_bytes: message.into(),
             session_lifetime_ms: 60_000,
@@ -84,8 +84,8 @@ pub fn examples() -> Vec<Vec<u8>> {
     let [versions, old] = [body(&versions, 4), body(&old, 0)];
     let handshake = body(&handshake, 1);
     // This iteration count is rejected as too low, so it is cheap.
-    let scram = says(b"r=\xfd%hvY,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=1");
-    let kerberos = [says(b"it is me"), says(b"\x01\0\0\0"), says(b"")].join(NEXT);
+    let scram = authenticate_response(b"r=\xfd%hvY,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=1");
+    let kerberos = [authenticate_response(b"it is me"), authenticate_response(b"\x01\0\0\0"), authenticate_response(b"")].join(NEXT);
     [
         (0, vec![&versions, &handshake, &scram]),
         (0, vec![&old, &versions, &handshake, &scram]),
@@ -103,7 +103,7 @@ fn body<M: Message>(message: &M, version: i16) -> Vec<u8> {
     bytes.expect("it has a form in this version").to_vec()
 }
 
-pub fn hear(input: &[u8]) {
+pub fn receive_responses(input: &[u8]) {
     let Some((mechanism, mut responses)) = input.split_first() else {
         return;
     };
@@ -168,7 +168,7 @@ pub fn zookeeper_examples() -> Vec<Vec<u8>> {
     ]
 }
 
-pub fn hear_zookeeper(input: &[u8]) {
+pub fn receive_zookeeper(input: &[u8]) {
     use milena_zookeeper::Action;
     let address = Address::parse("zk:2181/a").expect("an address");
     let mut session = Session::new(address, Duration::from_secs(6), 0);

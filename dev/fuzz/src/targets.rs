@@ -23,10 +23,10 @@ pub const TARGETS: &[Target] = &[
     target("certificate", certificates::examples, certificates::show),
     target("signed-token", tokens::tokens, tokens::take_token),
     target("issuer-keys", tokens::keys, tokens::take_keys),
-    target("answers", responses::examples, responses::hear),
+    target("answers", responses::examples, responses::receive_responses),
     target(
         "zookeeper",
         responses::zookeeper_examples,
-        responses::hear_zookeeper,
+        responses::receive_zookeeper,
     ),
 ];

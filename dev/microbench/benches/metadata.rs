@@ -224,7 +224,7 @@ fn lose_a_broker(cluster: &mut Cluster, brokers: i32, rows: &mut Rows) {
         cluster.heartbeat(id);
     }
     cluster.pass(Duration::from_secs(2));
-    let (mut records, mut heard, mut deciding) = (0, 0, Duration::ZERO);
+    let (mut records, mut changed, mut deciding) = (0, 0, Duration::ZERO);
     let begun = Clock::now();
     loop {
         let decided = Clock::now();
@@ -235,12 +235,12 @@ fn lose_a_broker(cluster: &mut Cluster, brokers: i32, rows: &mut Rows) {
         if fences {
             records += decision.records.len();
         }
-        heard += cluster.append(&decision);
+        changed += cluster.append(&decision);
         if fences && cluster.controller.next_deadline() == Instant::NEVER {
             break;
         }
     }
-    assert!(heard > 0, "partitions have moved");
+    assert!(changed > 0, "partitions have moved");
     rows.push(("a broker is lost: records", records as f64));
     rows.push(("  decided, ms", deciding.as_secs_f64() * 1e3));
     rows.push((

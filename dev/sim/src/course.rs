@@ -139,14 +139,14 @@ impl World {
     /// Replicas that are still moving, or are not in the directory that the metadata names.
     fn misplaced(&self) -> Option<String> {
         for (id, name, partition) in self.partitions() {
-            for (replica, said) in partition.replicas.iter().zip(&partition.directories) {
+            for (replica, assigned_dir) in partition.replicas.iter().zip(&partition.directories) {
                 let node = &self.nodes[*replica as usize - 1];
                 let live = node.live.as_ref()?;
                 let lies = live.broker.partitions.hosted(id).map(|hosted| hosted.dir());
                 let lies = lies.map(|dir| live.broker.partitions.dirs.get(dir).id);
-                if lies != Some(*said) {
+                if lies != Some(*assigned_dir) {
                     let who = format!("{name}-{} on n{replica}", id.partition);
-                    return Some(format!("{who} lies in {lies:?}, not in {said}"));
+                    return Some(format!("{who} lies in {lies:?}, not in {assigned_dir}"));
                 }
             }
         }

@@ -19,14 +19,14 @@ impl World {
             for node in 0..self.nodes.len() {
                 let live = self.nodes[node].live.as_ref();
                 if let Some(hosted) = live.and_then(|live| live.broker.partitions.hosted(id)) {
-                    self.note_node(node, told(&hosted));
+                    self.note_node(node, describe_tail(&hosted));
                 }
             }
         }
     }
 }
 
-fn told(hosted: &Hosted) -> String {
+fn describe_tail(hosted: &Hosted) -> String {
     let (role, reader) = (hosted.partition.role(), hosted.partition.reader());
     let mut batches = Vec::new();
     let readable = walk(hosted, reader.local_start(), reader.log_end(), |batch| {
@@ -41,7 +41,7 @@ fn told(hosted: &Hosted) -> String {
         Ok(())
     });
     let from = batches.len().saturating_sub(BATCHES_MAX);
-    let told = batches[from..].join(", ");
+    let tail = batches[from..].join(", ");
     let offsets = hosted.partition.offsets();
-    format!("{role:?} {offsets:?} {told} {readable:?}")
+    format!("{role:?} {offsets:?} {tail} {readable:?}")
 }

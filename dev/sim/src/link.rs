@@ -141,7 +141,7 @@ impl World {
     }
 
     /// Delivers a message to the client end of a connection.
-    pub fn tell_opener(&mut self, opener: Opener, id: ConnId, parcel: Parcel) {
+    pub fn deliver_to_initiator(&mut self, opener: Opener, id: ConnId, parcel: Parcel) {
         let now = self.clock_of(opener);
         let Some(line) = self.line(opener).filter(|line| line.conn == Some(id)) else {
             return;
@@ -177,7 +177,7 @@ impl World {
                     self.hang_up(opener);
                 }
                 Action::Response(Waits::Mailbox(node, by), result) => {
-                    let post = by.told(result).into_post();
+                    let post = by.into_response(result).into_post();
                     self.digest_post(node, &post);
                     self.post(node, post);
                 }

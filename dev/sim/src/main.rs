@@ -156,7 +156,7 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 fn one(seed: u64, options: &Options) -> bool {
     let plan = options.plan(seed);
     let outcome = run(&plan, Transcript::printed());
-    println!("{}", said(seed, &outcome));
+    println!("{}", summary(seed, &outcome));
     if options.shrink {
         smaller(&plan, &outcome);
     }
@@ -164,7 +164,7 @@ fn one(seed: u64, options: &Options) -> bool {
 }
 
 /// A one-line summary of a run.
-fn said(seed: u64, outcome: &Outcome) -> String {
+fn summary(seed: u64, outcome: &Outcome) -> String {
     let seconds = outcome.ended / SECOND;
     match &outcome.failure {
         None => format!("seed {seed}: {:016x} after {seconds} s", outcome.digest),
@@ -229,7 +229,7 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
         for (seed, outcome, again) in outcomes {
             sum.add(seed, &outcome, again.as_ref());
         }
-        sum.tell(begun.elapsed().as_secs());
+        sum.print(begun.elapsed().as_secs());
         if let (Some(seed), true) = (sum.failed.iter().min(), options.shrink) {
             let plan = options.plan(*seed);
             let outcome = run(&plan, Transcript::default());
@@ -248,12 +248,12 @@ fn hunt_all(options: &Options) -> bool {
         while let Some(plant) = options.plants.get(next.fetch_add(1, Ordering::Relaxed)) {
             let begun = Instant::now();
             let hunted = hunt(*plant, is_over);
-            let said = match &hunted {
+            let summary = match &hunted {
                 Hunted::Found(seed, failure) => format!("seed {seed}: {}", failure.broken.promise),
                 Hunted::Escaped => format!("not found in {SEEDS_MAX} seeds"),
                 Hunted::GivenUp(seeds) => format!("given up after {seeds} seeds: no time is left"),
             };
-            println!("{}: {said} ({} s)", plant.name(), begun.elapsed().as_secs());
+            println!("{}: {summary} ({} s)", plant.name(), begun.elapsed().as_secs());
             none_escaped &= !matches!(hunted, Hunted::Escaped);
         }
         none_escaped
@@ -285,7 +285,7 @@ impl Sum {
         self.events += outcome.figures.events;
         self.reached.extend(&outcome.reached);
         if outcome.failure.is_some() {
-            println!("{}", said(seed, outcome));
+            println!("{}", summary(seed, outcome));
             self.failed.push(seed);
         }
         if let Some(again) = again {
@@ -300,7 +300,7 @@ impl Sum {
         }
     }
 
-    fn tell(&self, seconds: u64) {
+    fn print(&self, seconds: u64) {
         println!(
             "{} seeds ({} twice), {} faults, {} records acked, {} events in {seconds} s: {} failed",
             self.runs,

@@ -482,8 +482,8 @@ fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Chec
         let is_log =
             |(file, bytes): (&String, &Vec<u8>)| file.ends_with(".log") && !bytes.is_empty();
         // A topic that was deleted while the directory was offline has left its log there, under the same name.
-        let said = files.get("partition.metadata");
-        let is_of_another = said.is_some_and(|text| !text.ends_with(topic.as_bytes()));
+        let stored_metadata = files.get("partition.metadata");
+        let is_of_another = stored_metadata.is_some_and(|text| !text.ends_with(topic.as_bytes()));
         if index != hosted.dir() && !is_of_another && files.iter().any(is_log) {
             return broken(
                 "a-replica-lies-once",
@@ -518,12 +518,12 @@ fn leads(
         );
     }
     let image = broker.view.image();
-    if let Some(said) = image.topics.partition(id.topic_id, id.partition)
-        && (said.leader_epoch < epoch || said.leader_epoch == epoch && said.leader != node.id())
+    if let Some(partition) = image.topics.partition(id.topic_id, id.partition)
+        && (partition.leader_epoch < epoch || partition.leader_epoch == epoch && partition.leader != node.id())
     {
         return broken(
             "leads-by-metadata",
-            format!("{name}: n{} leads epoch {epoch}, {said:?}", node.id()),
+            format!("{name}: n{} leads epoch {epoch}, {partition:?}", node.id()),
         );
     }
     let end = hosted.partition.reader().log_end();

@@ -42,11 +42,11 @@ impl Producer {
 /// Checks that a replica's producer state matches its log, including the part that is only in the bucket.
 pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, who: &str) -> Check {
     let reader = hosted.partition.reader();
-    let mut told: BTreeMap<i64, Producer> = BTreeMap::new();
+    let mut from_log: BTreeMap<i64, Producer> = BTreeMap::new();
     let mut add = |header: &BatchHeader| {
         if header.has_producer_id() {
-            let before = told.remove(&header.producer_id());
-            told.insert(header.producer_id(), Producer::after(before, header));
+            let before = from_log.remove(&header.producer_id());
+            from_log.insert(header.producer_id(), Producer::after(before, header));
         }
     };
     let local_start = reader.local_start();
@@ -71,9 +71,9 @@ pub fn check(hosted: &Hosted, tiered: Option<&TieredLog>, who: &str) -> Check {
         all.collect::<BTreeMap<_, _>>()
     });
     match known {
-        Some(known) if known != told => broken(
+        Some(known) if known != from_log => broken(
             "producers-follow-the-log",
-            format!("{who}: {known:?}, and its log tells of {told:?}"),
+            format!("{who}: {known:?}, and its log tells of {from_log:?}"),
         ),
         _ => Ok(()),
     }

@@ -48,7 +48,7 @@ pub struct QuorumChecks {
     /// Where each voter's log ended when it was last looked at.
     ends: BTreeMap<usize, Offset>,
     /// When a node last heard from each voter: (node, voter).
-    heard_at: BTreeMap<(usize, usize), Time>,
+    last_seen: BTreeMap<(usize, usize), Time>,
     /// Since when a node leads these voters, and where its log ended then.
     leads_since: BTreeMap<usize, (VoterSet, Time, Offset)>,
     pub elections: u64,
@@ -57,8 +57,8 @@ pub struct QuorumChecks {
 
 impl QuorumChecks {
     /// A voter's fetch, or its word about itself, reached a node.
-    pub fn heard(&mut self, node: usize, voter: usize, now: Time) {
-        self.heard_at.insert((node, voter), now);
+    pub fn on_contact(&mut self, node: usize, voter: usize, now: Time) {
+        self.last_seen.insert((node, voter), now);
     }
 
     /// Looks at a node. `idle`: its quorum has nothing to do now, so what it should have noticed, it has.
@@ -276,8 +276,8 @@ impl QuorumChecks {
         let late = now.saturating_sub(FETCH_TIMEOUT * 3 / 2 + NOTICES_WITHIN);
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
         let recent = |n: &&Node| {
-            let heard = self.heard_at.get(&(node.index, n.index)).copied();
-            n.index == node.index || heard.unwrap_or(0).max(since) >= late
+            let last_seen_at = self.last_seen.get(&(node.index, n.index)).copied();
+            n.index == node.index || last_seen_at.unwrap_or(0).max(since) >= late
         };
         let followed = nodes.iter().filter(is_voter).filter(recent).count();
         if followed * 2 > voters.len() {
@@ -289,7 +289,7 @@ impl QuorumChecks {
                     "n{} still leads the quorum, and {followed} of {} know: leads since {since}, heard from them at {:?}",
                     node.id(),
                     voters.len(),
-                    self.heard_at
+                    self.last_seen
                 ),
             )
         }

@@ -127,7 +127,7 @@ impl World {
             return;
         };
         if self.serves_controllers(server, listener) {
-            self.quorum_checks.heard(server, node, now);
+            self.quorum_checks.on_contact(server, node, now);
         }
     }
 
@@ -254,7 +254,7 @@ impl World {
             return self.net.forget_if_closed(id);
         }
         let opener = conn.opener;
-        self.tell_opener(opener, id, parcel);
+        self.deliver_to_initiator(opener, id, parcel);
     }
 }
 

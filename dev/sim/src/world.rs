@@ -395,7 +395,7 @@ impl World {
                 to_server: false,
                 parcel,
             } => self.arrive_at_opener(conn, parcel),
-            Event::Lost { opener, conn } => self.tell_opener(opener, conn, Parcel::Closed),
+            Event::Lost { opener, conn } => self.deliver_to_initiator(opener, conn, Parcel::Closed),
             Event::Client { index } => self.client_due(index),
             Event::LeaveLate { node, life } => self.leave_late(node, life),
             Event::Boot { node } => self.boot(node),

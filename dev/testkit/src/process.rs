@@ -54,8 +54,8 @@ impl Process {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             if output.streams_ended == 2 || left.is_zero() {
-                let said = output.lines.join("\n");
-                panic!("no line with {text:?} within {limit:?}; output:\n{said}");
+                let captured = output.lines.join("\n");
+                panic!("no line with {text:?} within {limit:?}; output:\n{captured}");
             }
             let waited = changed.wait_timeout(output, left);
             output = waited.unwrap_or_else(PoisonError::into_inner).0;

@@ -8,15 +8,15 @@ pub fn for_each_seed(count: u64, mut case: impl FnMut(u64)) {
     let one: Option<u64> = one.map(|seed| seed.parse().expect("SEED is a number"));
     let seeds = one.map_or(0..count, |seed| seed..seed + 1);
     for seed in seeds {
-        let guard = SaySeed(seed);
+        let guard = PrintSeedOnPanic(seed);
         case(seed);
         std::mem::forget(guard);
     }
 }
 
-struct SaySeed(u64);
+struct PrintSeedOnPanic(u64);
 
-impl Drop for SaySeed {
+impl Drop for PrintSeedOnPanic {
     fn drop(&mut self) {
         eprintln!("failed with SEED={}", self.0);
     }

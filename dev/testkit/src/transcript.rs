@@ -62,12 +62,12 @@ fn play(file: &Path, execute: impl FnMut(&str) -> String) {
 /// The transcript with the actual output.
 fn replay(text: &str, mut execute: impl FnMut(&str) -> String) -> Result<String, String> {
     let mut out = String::new();
-    let mut said = 0;
+    let mut command_count = 0;
     // Comments and blank lines between the output and the next command are preserved.
     let mut in_output = false;
     for line in text.lines() {
         if let Some(command) = line.strip_prefix('>') {
-            said += 1;
+            command_count += 1;
             let _ = writeln!(out, "{line}");
             write_output(&mut out, &execute(command.trim()))?;
             in_output = true;
@@ -78,7 +78,7 @@ fn replay(text: &str, mut execute: impl FnMut(&str) -> String) -> Result<String,
             return Err(format!("the output {line:?} follows no command"));
         }
     }
-    match said {
+    match command_count {
         0 => Err("it says nothing to the machine".to_string()),
         _ => Ok(out),
     }

@@ -219,13 +219,13 @@ mod tests {
         let text = "[package]\nname = \"x\"\n[dependencies]\n# why\nbytes.workspace = true\nmilena-log = { path = \"\" }\n\
                     [dev-dependencies]\nmilena-testkit.workspace = true\n";
         let found = arrows(text);
-        let said: Vec<(&str, bool)> = found.iter().map(|a| (a.to.as_str(), a.dev)).collect();
+        let actual: Vec<(&str, bool)> = found.iter().map(|a| (a.to.as_str(), a.dev)).collect();
         let expected = [
             ("bytes", false),
             ("milena-log", false),
             ("milena-testkit", true),
         ];
-        assert_eq!(said, expected);
+        assert_eq!(actual, expected);
     }
 
     #[test]

@@ -442,11 +442,11 @@ async fn read(
 
 /// Continues authentication once an external server, such as a KDC, has responded. The thread is not joined on exit.
 async fn log_in(work: LoginWork, wake: mpsc::WeakSender<()>, shared: Arc<Shared>) {
-    let (done, told) = oneshot::channel();
+    let (done, receiver) = oneshot::channel();
     let thread = std::thread::Builder::new().name("login".into());
     let started = thread.spawn(move || drop(done.send(work.carry_out())));
     let step = match started {
-        Ok(_) => told.await,
+        Ok(_) => receiver.await,
         Err(error) => Ok(Err(format!("cannot start a thread: {error}"))),
     };
     let mut state = shared.lock();

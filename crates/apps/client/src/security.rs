@@ -325,9 +325,9 @@ mod tests {
             expected: ClientTls::server_name("k1").expect("it is a name"),
             presented: vec!["DnsName(\"kafka\")".into(), "IpAddress(10.0.0.1)".into()],
         };
-        let told = certificate_cause(&reason);
+        let message = certificate_cause(&reason);
         let begins = "its certificate is for kafka, 10.0.0.1 and not for k1: ";
-        assert!(told.starts_with(begins), "{told}");
+        assert!(message.starts_with(begins), "{message}");
     }
 
     #[test]

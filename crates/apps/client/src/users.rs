@@ -34,12 +34,12 @@ pub async fn credentials(client: &mut Client, users: &[String]) -> Result<Vec<Cr
         .iter()
         .filter(|result| result.error_code != missing);
     let described = found.map(|result| {
-        let told = Error::check(result.error_code, result.error_message.as_deref());
+        let checked = Error::check(result.error_code, result.error_message.as_deref());
         let infos = result.credential_infos.iter();
         let infos = infos
             .map(|info| (info.mechanism, info.iterations))
             .collect();
-        (result.user.to_string(), told.map(|()| infos))
+        (result.user.to_string(), checked.map(|()| infos))
     });
     Ok(described.collect())
 }

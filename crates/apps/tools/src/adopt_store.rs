@@ -18,7 +18,7 @@ use milena_tiered::{SegmentMetadata, SegmentState};
 
 use crate::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, look_up};
 use crate::options::{CONFIG_SHORT, HELP, Spec, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::{connect, delete_records, settings};
 
 const ACCEPT: &str = "accept-lost-segments";
@@ -62,12 +62,12 @@ struct Losses {
 
 /// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
-    say::finish(&SPEC, run(args))
+    output::finish(&SPEC, run(args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = say::config_path(&options)?;
+    let path = output::config_path(&options)?;
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;

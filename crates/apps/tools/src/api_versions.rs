@@ -7,7 +7,7 @@ use milena_protocol::ApiKey;
 
 use crate::connect;
 use crate::options::{COMMAND_CONFIG, HELP, Spec, VERSION, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the versions of the APIs that each broker serves.",
@@ -24,12 +24,12 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args).map_err(Stop::Usage)?;
-    say::help_when_empty(&options)?;
+    output::help_when_empty(&options)?;
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
@@ -42,7 +42,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let done = connect::admin(&properties).and_then(|client| crate::progress::run(show(client)));
     match done {
         Ok(()) => Ok(0),
-        Err(error) => Err(Stop::Message(say::with_exception(&error))),
+        Err(error) => Err(Stop::Message(output::with_exception(&error))),
     }
 }
 

@@ -13,7 +13,7 @@ use milena_protocol::{ConfigRecord, MetadataRecord, Str};
 use milena_zk_migration::{FindOldCluster, Place, ZooKeeperStart, give_back, unfinished};
 
 use crate::metadata_shell::replay;
-use crate::say::out;
+use crate::output::out;
 use crate::settings;
 use crate::storage;
 use crate::subcommands::Parsed;
@@ -44,7 +44,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let image = metadata_to_write(&ensemble, &request.metadata_dir, &config)?;
     refuse_strays(&ensemble)?;
     let mut cluster = find(start)?;
-    cluster.tell_last(&request, image.as_ref(), &|reason| {
+    cluster.write_final_metadata(&request, image.as_ref(), &|reason| {
         out(format_args!("Waiting: {reason}\n"))
     })?;
     give_back(&OsDisk, &ensemble, &request.metadata_dir).map_err(|fault| fault.to_string())?;

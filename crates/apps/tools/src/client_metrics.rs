@@ -8,7 +8,7 @@ use crate::connect;
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const LOGGER: &str = "org.apache.kafka.tools.ClientMetricsCommand";
 const KIND: i8 = ConfigResource::CLIENT_METRICS;
@@ -58,7 +58,7 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Kafka's checks, in the same order.
@@ -66,7 +66,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     if options.is_empty() {
         return Err(Stop::Usage(SPEC.about.to_string()));
     }
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     if options.count_of(&["alter", "delete", "describe", "list"]) != 1 {
         let text =
             "Command must include exactly one action: --alter, --delete, --describe or --list.";
@@ -118,9 +118,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             out(format_args!(
                 "Error while executing client metrics command : {error}\n"
             ));
-            say::log(
+            output::log(
                 "ERROR",
-                format_args!("{}\n", say::with_exception(&error)),
+                format_args!("{}\n", output::with_exception(&error)),
                 LOGGER,
             );
             Ok(1)

@@ -8,7 +8,7 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::describe_cluster_response::DescribeClusterBroker;
 use milena_protocol::{Str, UnregisterBrokerRequest, UnregisterControllerRequest};
 
-use crate::say::{self, out};
+use crate::output::{self, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 use crate::{api_versions, connect, migration, progress};
 
@@ -111,11 +111,11 @@ fn run(parsed: &Parsed) -> Result<i32, String> {
         "cluster-id" => progress::run(cluster_id(client)),
         "unregister" => {
             let done = progress::run(unregister_broker(&mut client, id));
-            say_unregistered("Broker", id, done)
+            print_unregistered("Broker", id, done)
         }
         "unregister-controller" => {
             let done = progress::run(unregister_controller(&mut client, id));
-            say_unregistered("Controller", id, done)
+            print_unregistered("Controller", id, done)
         }
         "api-versions" => progress::run(api_versions::show(client)),
         "finalize-migration" => progress::run(migration::finalize(client)),
@@ -123,7 +123,7 @@ fn run(parsed: &Parsed) -> Result<i32, String> {
     };
     match done {
         Ok(()) => Ok(0),
-        Err(error) => Err(say::with_exception(&error)),
+        Err(error) => Err(output::with_exception(&error)),
     }
 }
 
@@ -160,7 +160,7 @@ pub(crate) async fn unregister_controller(
     client.change(call, made, unregister).await
 }
 
-fn say_unregistered(node: &str, id: i32, done: Result<(), Error>) -> Result<(), Error> {
+fn print_unregistered(node: &str, id: i32, done: Result<(), Error>) -> Result<(), Error> {
     if let Err(Error::Unsupported { .. }) = done {
         let node = node.to_lowercase();
         out(format_args!(

@@ -8,7 +8,7 @@ use milena_base::{ErrorCode, Prng};
 use milena_client::{Address, Client, ClientConfig, Error};
 
 use crate::options::Options;
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 use crate::settings;
 use crate::subcommands::Parsed;
 
@@ -121,7 +121,7 @@ pub fn warn(error: &Error) {
             Some(ErrorCode::OffsetOutOfRange) => text.clone(),
             _ => format!("{}; trying again", text.trim_end_matches('.')),
         };
-        say::log("WARN", shown, "milena");
+        output::log("WARN", shown, "milena");
         *last = text;
     }
 }

@@ -12,7 +12,7 @@ use crate::console_consumer::flags::{DEFAULT_FORMATTER, FORMATTER_HELP, formatte
 use crate::console_consumer::format::Formatter;
 use crate::console_consumer::{Ended, Events, flush};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
@@ -109,12 +109,12 @@ const PAIRS: [(&str, &str); 3] = [
 ];
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Kafka's checks and warnings, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     let usage = |message: String| Err(Stop::Usage(message));
     if !options.has("topic") {
         return usage("--topic is a required argument".into());
@@ -207,9 +207,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         timeout: number("timeout-ms")?.map(Duration::from_millis),
     };
     let config_error = |error: Error| {
-        let error = say::with_exception(&error);
+        let error = output::with_exception(&error);
         let what = format_args!("Unknown error when running consumer: {error}");
-        say::log("ERROR", what, LOGGER);
+        output::log("ERROR", what, LOGGER);
         Stop::Status(1)
     };
     let config = ShareConfig::new(&properties).map_err(config_error)?;
@@ -246,13 +246,13 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
         Ended::Enough => 0,
         Ended::Signal(number) => 128 + number,
         Ended::OutputClosed => {
-            say::err("Unable to write to standard out, closing consumer.\n");
+            output::err("Unable to write to standard out, closing consumer.\n");
             0
         }
         Ended::Failed(reason) => {
             let what = "Error processing message, terminating consumer process: ";
-            say::log("ERROR", what, LOGGER);
-            say::err(format_args!("{reason}\n"));
+            output::log("ERROR", what, LOGGER);
+            output::err(format_args!("{reason}\n"));
             0
         }
         Ended::Unreadable(reason) => {
@@ -261,12 +261,12 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
         }
     };
     if let Err(error) = consumer.close(CLOSE_LIMIT).await {
-        say::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
+        output::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
     }
-    say::err(format_args!("Processed a total of {count} messages\n"));
+    output::err(format_args!("Processed a total of {count} messages\n"));
     if let Some(reason) = unreadable {
-        say::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-        say::err(format_args!("{reason}\n"));
+        output::log("ERROR", "Unknown error when running consumer: ", LOGGER);
+        output::err(format_args!("{reason}\n"));
     }
     status
 }
@@ -284,7 +284,7 @@ async fn next(
         }
         // Poll briefly, so that a signal is handled promptly.
         let polled = consumer.poll(Duration::from_millis(100)).await;
-        let batch = polled.map_err(|error| Ended::Failed(say::with_exception(&error)))?;
+        let batch = polled.map_err(|error| Ended::Failed(output::with_exception(&error)))?;
         if !batch.is_empty() {
             return Ok(batch);
         }
@@ -309,16 +309,16 @@ fn print(
         .messages
         .map_or(usize::MAX, |most| (most - *count) as usize);
     let mut text = Vec::new();
-    let mut said = Vec::new();
+    let mut acknowledgements = Vec::new();
     let mut unreadable = None;
     for delivery in batch.iter().take(left) {
         *count += 1;
         match formatter.write(&delivery.record, &mut text) {
-            Ok(()) => said.push((delivery, plan.what)),
+            Ok(()) => acknowledgements.push((delivery, plan.what)),
             Err(reason) if plan.rejects_errors => {
                 let what = format_args!("Error processing message, rejecting this message: {reason}");
-                say::log("ERROR", what, LOGGER);
-                said.push((delivery, Acknowledge::Reject));
+                output::log("ERROR", what, LOGGER);
+                acknowledgements.push((delivery, Acknowledge::Reject));
             }
             Err(reason) => {
                 unreadable = Some(reason);
@@ -327,7 +327,7 @@ fn print(
         }
     }
     flush(&mut text).map_err(|_| Ended::OutputClosed)?;
-    for (delivery, what) in said {
+    for (delivery, what) in acknowledgements {
         consumer.acknowledge(delivery, what);
     }
     unreadable.map_or(Ok(()), |reason| Err(Ended::Unreadable(reason)))

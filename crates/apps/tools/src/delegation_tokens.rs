@@ -18,7 +18,7 @@ use milena_protocol::{
 use crate::acls::bindings::principals;
 use crate::connect;
 use crate::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 /// A flag whose value is optional for Kafka's parser.
 const fn given(name: &'static str, called: &'static str, help: &'static str) -> Flag {
@@ -79,12 +79,12 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     if options.count_of(&["create", "renew", "expire", "describe"]) != 1 {
         let text =
             "Command must include exactly one action: --create, --renew, --expire or --describe";
@@ -121,7 +121,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     work.announce();
     let client = connect::open(&connect::of_flags(&options)?)?;
     let done = crate::progress::run(work.carry_out(client));
-    done.map_err(|error| Stop::Message(say::with_exception(&error)))?;
+    done.map_err(|error| Stop::Message(output::with_exception(&error)))?;
     Ok(0)
 }
 
@@ -224,7 +224,7 @@ impl Work {
                     .call("renewDelegationToken", Target::Controller, &request)
                     .await?;
                 check_code(response.error_code)?;
-                tell_expiry("renew", response.expiry_timestamp_ms);
+                print_expiry("renew", response.expiry_timestamp_ms);
                 Ok(())
             }
             Work::Expire {
@@ -239,7 +239,7 @@ impl Work {
                     .call("expireDelegationToken", Target::Controller, &request)
                     .await?;
                 check_code(response.error_code)?;
-                tell_expiry("expire", response.expiry_timestamp_ms);
+                print_expiry("expire", response.expiry_timestamp_ms);
                 Ok(())
             }
             Work::Describe { owners } => describe(&mut client, &owners).await,
@@ -268,7 +268,7 @@ fn check_code(code: i16) -> Result<(), Error> {
     Error::check(code, Some(text))
 }
 
-fn tell_expiry(what: &str, at_ms: i64) {
+fn print_expiry(what: &str, at_ms: i64) {
     out(format_args!(
         "Completed {what} operation. New expiry date : {}",
         minute(at_ms)
@@ -277,7 +277,7 @@ fn tell_expiry(what: &str, at_ms: i64) {
 
 /// `2026-12-20T16:38` (UTC).
 fn minute(ms: i64) -> String {
-    let text = say::timestamp(ms).replace(' ', "T");
+    let text = output::timestamp(ms).replace(' ', "T");
     text.rsplit_once(':')
         .map_or("", |(minute, _)| minute)
         .into()

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::connect;
 use crate::offsets::check_exists;
 use crate::options::{HELP, Options, Spec, VERSION, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Deletes the records of partitions below an offset.",
@@ -38,7 +38,7 @@ pub const SPEC: Spec = Spec {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options
         .require(&["bootstrap-server", "offset-json-file"])
         .map_err(Stop::Usage)
@@ -86,7 +86,7 @@ pub fn parse(text: &str) -> Result<BTreeMap<TopicPartition, i64>, String> {
 }
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -102,7 +102,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     for ((topic, partition), result) in results {
         let result = match result {
             Ok(start) => format!("low_watermark: {start}"),
-            Err(error) => format!("error: {}", say::with_exception(&error)),
+            Err(error) => format!("error: {}", output::with_exception(&error)),
         };
         out(format_args!("partition: {topic}-{partition}\t{result}\n"));
     }

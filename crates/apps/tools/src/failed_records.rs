@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 /// Further reasons are printed each time, so that memory stays bounded.
 const REASONS_MAX: usize = 100;
@@ -42,7 +42,7 @@ impl FailedRecords {
                 let _ = writeln!(text, "{count} failed with {reason}");
             }
         }
-        Err(Stop::Message(text + &say::lost(self.total)))
+        Err(Stop::Message(text + &output::lost(self.total)))
     }
 }
 

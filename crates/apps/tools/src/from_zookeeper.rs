@@ -11,7 +11,7 @@ use milena_zk_migration::{
     FindOldCluster, MigratedMetadata, MigrationPreview, OldCluster, Options, Place, ZooKeeperStart,
 };
 
-use crate::say::out;
+use crate::output::out;
 use crate::settings;
 use crate::storage;
 use crate::subcommands::Parsed;
@@ -44,10 +44,10 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let mut options = cluster.options(&config);
     options.takes_remote_storage = !is_old_file;
     let look = cluster.look(&request, &options)?;
-    tell(&look, &connect);
+    print_preview(&look, &connect);
     if parsed.has("dry-run") {
         if is_old_file {
-            tell_port(&*cluster);
+            print_port(&*cluster);
             out(format_args!("{}\n", quorum_limit(&look)));
         }
         out("Nothing was changed.\n".to_owned());
@@ -63,7 +63,7 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     by_hand(cluster, request, &options)
 }
 
-fn tell_port(cluster: &dyn OldCluster) {
+fn print_port(cluster: &dyn OldCluster) {
     let (port, default_port) = cluster.controller_port();
     out(format_args!(
         "This node's controller port, which the other nodes must be able to reach: {port}. To change it, set \
@@ -105,7 +105,7 @@ fn by_hand(
     Ok(0)
 }
 
-fn tell(look: &MigrationPreview, connect: &str) {
+fn print_preview(look: &MigrationPreview, connect: &str) {
     let found: &MigratedMetadata = &look.found;
     out(format_args!(
         "Apache Kafka cluster {} in {connect}: {}\nMigrated: {}\n",

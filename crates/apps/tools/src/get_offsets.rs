@@ -9,7 +9,7 @@ use crate::connect;
 use crate::filter::{NameFilter, is_internal};
 use crate::offsets;
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the offsets of partitions: the earliest, the latest, or those at a time.",
@@ -48,7 +48,7 @@ pub const SPEC: Spec = Spec {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_when_empty(options)?;
+    output::help_when_empty(options)?;
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
@@ -143,7 +143,7 @@ fn range(text: &str) -> Option<(i32, i32)> {
 }
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn occurred(what: impl std::fmt::Display) -> Stop {
@@ -160,7 +160,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let internal = !options.has("exclude-internal-topics");
     let client = connect::admin(&properties).map_err(occurred)?;
     let found = crate::progress::run(find(client, &selection, time, internal));
-    let found = found.map_err(|error| occurred(say::with_exception(&error)))?;
+    let found = found.map_err(|error| occurred(output::with_exception(&error)))?;
     if found.is_empty() {
         let text = "Could not match any topic-partitions with the specified filters";
         return Err(occurred(text));
@@ -173,9 +173,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
                 lines.insert(format!("{topic}-{partition}"), line);
             }
             Ok(_) => {}
-            Err(error) => say::err(format_args!(
+            Err(error) => output::err(format_args!(
                 "Skip getting offsets for topic-partition {topic}-{partition} due to error: {}\n",
-                say::with_exception(&error)
+                output::with_exception(&error)
             )),
         }
     }

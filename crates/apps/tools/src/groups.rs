@@ -9,7 +9,7 @@ use crate::consumer_groups::collect::{self, Listed};
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const LOGGER: &str = "org.apache.kafka.tools.GroupsCommand";
 const TYPES: [&str; 4] = ["Consumer", "Classic", "Share", "Streams"];
@@ -40,7 +40,7 @@ pub const SPEC: Spec = Spec {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     if !options.has("bootstrap-server") {
         let text = "Missing required option(s) [bootstrap-server]";
         return Err(Stop::Usage(text.into()));
@@ -129,7 +129,7 @@ pub fn table(groups: &[Listed], filter: &Filter) -> String {
 }
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -150,7 +150,7 @@ fn failed(error: &Error) -> i32 {
     out(format_args!(
         "Error while executing groups command : {error}\n"
     ));
-    let shown = say::with_exception(error);
-    say::log("ERROR", format_args!("{shown}\n"), LOGGER);
+    let shown = output::with_exception(error);
+    output::log("ERROR", format_args!("{shown}\n"), LOGGER);
     1
 }

@@ -11,7 +11,7 @@ use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, Str};
 use crate::connect;
 use crate::exceptions::exception;
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const LOGGER_TIMEOUT: &str = "Timeout waiting for election results";
 const FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
@@ -64,7 +64,7 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Checks which flags are combined.
@@ -72,7 +72,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     if options.has("help") || options.is_empty() {
         return Err(Stop::Usage(SPEC.about.to_owned()));
     }
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     let missing = |names: &[&str]| -> Result<(), Stop> {
         let missing: Vec<String> = names
             .iter()
@@ -142,11 +142,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     properties.insert("bootstrap.servers".into(), servers.into());
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
     let response = crate::progress::run(elect(client, number, partitions.as_ref()));
-    let response = response.map_err(|error| said(&error))?;
+    let response = response.map_err(|error| request_failure(&error))?;
     report(&response, name)
 }
 
-fn said(error: &Error) -> Stop {
+fn request_failure(error: &Error) -> Stop {
     let text = match error.code() {
         Some(ErrorCode::ClusterAuthorizationFailed) => "Not authorized to perform leader election",
         _ if matches!(error, Error::TimedOut { .. } | Error::NoResponse { .. }) => LOGGER_TIMEOUT,
@@ -154,7 +154,7 @@ fn said(error: &Error) -> Stop {
     };
     Stop::Message(format!(
         "{text}\n{FAILED}: {text}\nCaused by: {}",
-        say::with_exception(error)
+        output::with_exception(error)
     ))
 }
 

@@ -50,7 +50,7 @@ mod replica_verification;
 mod reset_offsets;
 pub mod restore;
 mod running_nodes;
-mod say;
+mod output;
 mod schemas;
 pub mod secure;
 pub mod settings;
@@ -68,7 +68,7 @@ use std::ffi::OsString;
 
 use milena_zk_migration::FindOldCluster;
 
-pub use say::{command, err, out, version};
+pub use output::{command, err, out, version};
 
 /// Blocks until the process receives SIGINT or SIGTERM.
 pub fn wait_for_stop() -> std::io::Result<()> {
@@ -139,7 +139,7 @@ tools! {
 pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
     let name = name.strip_suffix(".sh").unwrap_or(name);
     let Some(at) = NAMES.iter().position(|known| *known == name) else {
-        say::err(format_args!(
+        output::err(format_args!(
             "There is no tool {name}. There are: {}.\n",
             NAMES.join(", ")
         ));
@@ -151,7 +151,7 @@ pub fn run(name: &str, args: Vec<OsString>, find: FindOldCluster) -> i32 {
     let args: Vec<String> = args.collect();
     // Every tool supports this flag, although half of Kafka's tools do not.
     if args == ["--version"] {
-        say::out(format_args!("{}\n", version()));
+        output::out(format_args!("{}\n", version()));
         return 0;
     }
     MAINS[at](args, find)

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::connect;
 use crate::exceptions::exception;
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const SPEC: Spec = Spec {
     about: "Shows the log directories of brokers and the size of each partition in them.",
@@ -41,14 +41,14 @@ pub const SPEC: Spec = Spec {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options
         .require(&["bootstrap-server", "describe"])
         .map_err(Stop::Usage)
 }
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -88,7 +88,7 @@ async fn describe(
     requested: BTreeSet<i32>,
     topics: &BTreeSet<String>,
 ) -> Result<(), String> {
-    let shown = |error: Error| say::with_exception(&error);
+    let shown = |error: Error| output::with_exception(&error);
     let cluster = client
         .retry("listNodes", async |client: &mut Client| {
             client.describe_cluster(false).await

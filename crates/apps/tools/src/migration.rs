@@ -14,7 +14,7 @@ use milena_protocol::{Str, UpdateFeaturesRequest};
 use milena_zk_migration::unfinished;
 
 use crate::configs::resources;
-use crate::say::out;
+use crate::output::out;
 
 /// Features that stay at level 0 until finalization, because ZooKeeper-mode brokers do not support them.
 const FEATURES: [&str; 5] = [

@@ -87,7 +87,7 @@ pub const COMMAND_CONFIG: Flag = value(
     "Read the client's properties from this file.",
 );
 
-/// The short form of `--config`. `say::config_path` reads both.
+/// The short form of `--config`. `output::config_path` reads both.
 pub const CONFIG_SHORT: Flag = value("c", "file", "The same as --config.");
 
 impl Spec {

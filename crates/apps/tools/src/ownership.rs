@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use milena_config::NodeConfig;
 
-use crate::say::err;
+use crate::output::err;
 
 /// Gives root's files in a node's directories to the directories' owners when it is dropped, so also after an error.
 pub struct KeptOwners(Vec<Owned>);

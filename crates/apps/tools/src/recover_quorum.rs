@@ -14,7 +14,7 @@ use milena_node_dirs::recovery::{
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use crate::ownership::KeptOwners;
 use crate::recovery_bucket::Bucket;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::{running_nodes, settings};
 
 pub const SPEC: Spec = Spec {
@@ -91,12 +91,12 @@ again, stop the cluster, run --restore-strays and --list-logs on the brokers, an
 
 /// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
-    say::finish(&SPEC, run(args))
+    output::finish(&SPEC, run(args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = say::config_path(&options)?;
+    let path = output::config_path(&options)?;
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
     let _owners = KeptOwners::of(&config);
@@ -227,7 +227,7 @@ fn describe(recovery: &Recovery) {
         let ids: Vec<String> = voters.ids().map(|id| id.to_string()).collect();
         ids.join(", ")
     });
-    let last_append = contents.last_append.map(|time| say::timestamp(time.0));
+    let last_append = contents.last_append.map(|time| output::timestamp(time.0));
     out(format_args!(
         "Cluster id:   {}\nEpoch:        {}\nEnd offset:   {}\nLast record:  {}\nVoters:       {}\n\
          Brokers:      {}\nTopics:       {}\n",

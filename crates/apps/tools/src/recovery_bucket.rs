@@ -8,7 +8,7 @@ use milena_config::NodeConfig;
 use milena_node_dirs::recovery::{Generation, Recovery};
 use milena_object_store::Opened;
 
-use crate::say::{self, out};
+use crate::output::{self, out};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -55,7 +55,7 @@ impl Bucket {
                 "Warning: {} has a newer backup, of {}, in generation {}.{lacking} If the brokers' disks are lost or \
                  as old as this log, use milena restore instead.\n",
                 self.remote.location,
-                say::timestamp(time.0),
+                output::timestamp(time.0),
                 backup.generation.id
             ));
         }

@@ -12,7 +12,7 @@ use milena_records::batches;
 
 use crate::filter::NameFilter;
 use crate::options::{HELP, Options, Spec, VERSION, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::{connect, offsets};
 
 const LOGGER: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
@@ -61,12 +61,12 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::log(
+    output::log(
         "WARN",
         "This tool is deprecated and may be removed in a future major release.",
         LOGGER,
     );
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// The options of each Fetch request.
@@ -76,7 +76,7 @@ struct Limits {
 }
 
 fn check(options: &Options) -> Result<(), Stop> {
-    say::help_when_empty(options)?;
+    output::help_when_empty(options)?;
     options.require(&["broker-list"]).map_err(Stop::Usage)?;
     let servers = options.value("broker-list")?.unwrap_or_default();
     if servers
@@ -103,12 +103,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let servers = options.value("broker-list")?.unwrap_or_default();
     let properties = BTreeMap::from([("bootstrap.servers".to_owned(), servers.to_owned())]);
     let mut client = connect::open(&properties)?;
-    let failed = |error: Error| Stop::Message(say::with_exception(&error));
+    let failed = |error: Error| Stop::Message(output::with_exception(&error));
     milena_client::run(async {
         let replicas = replicas(&mut client, &filter).await.map_err(failed)?;
         if replicas.is_empty() {
             let text = "No topics found. [topics-include] if specified, is either filtering out all topics or there is no topic.";
-            say::log("ERROR", text, LOGGER);
+            output::log("ERROR", text, LOGGER);
             return Err(Stop::Status(1));
         }
         let requested = replicas.keys().map(|tp| (tp.clone(), time));
@@ -120,23 +120,23 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         for (tp, offset) in found {
             at.insert(tp, offset.map_err(failed)?);
         }
-        say_line("verification process is started");
+        print_line("verification process is started");
         let mut reported = Instant::now();
         loop {
             let read = read(&mut client, &replicas, &at, &limits).await;
             let lag = compare(&replicas, &read, &mut at)?;
             if reported.elapsed() > interval {
-                say_line(&format!("{lag} among {} partitions", replicas.len()));
+                print_line(&format!("{lag} among {} partitions", replicas.len()));
                 reported = Instant::now();
             }
         }
     })
 }
 
-fn say_line(text: &str) {
+fn print_line(text: &str) {
     out(format_args!(
         "{}: {text}\n",
-        say::timestamp(milena_client::now_millis())
+        output::timestamp(milena_client::now_millis())
     ));
 }
 
@@ -297,7 +297,7 @@ fn compare(
             let (next, complaints) = agree(by_replica);
             *offset = next.unwrap_or(*offset);
             for complaint in &complaints {
-                say_line(&format!("partition {}-{}{}", tp.0, tp.1, complaint.text()));
+                print_line(&format!("partition {}-{}{}", tp.0, tp.1, complaint.text()));
             }
             if complaints
                 .iter()

@@ -16,7 +16,7 @@ use milena_object_store::Opened;
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
 use crate::ownership::KeptOwners;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::settings;
 
 const URL: &str = "remote.storage.url";
@@ -81,12 +81,12 @@ pub const SPEC: Spec = Spec {
 
 /// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
-    say::finish(&SPEC, run(args))
+    output::finish(&SPEC, run(args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    let path = say::config_path(&options)?;
+    let path = output::config_path(&options)?;
     let mode = ["list", "remove-generation"]
         .into_iter()
         .find(|it| options.has(it));
@@ -272,7 +272,7 @@ fn parse_ids(text: &str) -> Result<Vec<i32>, String> {
 }
 
 fn time(time: Option<Timestamp>) -> String {
-    time.map_or("-".into(), |time| say::timestamp(time.0))
+    time.map_or("-".into(), |time| output::timestamp(time.0))
 }
 
 fn describe(plan: &Plan) {

@@ -16,7 +16,7 @@ use milena_zk_migration::FindOldCluster;
 use crate::back_to_zookeeper;
 use crate::connect;
 use crate::from_zookeeper;
-use crate::say::{self, out};
+use crate::output::{self, out};
 use crate::settings;
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
@@ -171,7 +171,7 @@ fn config(parsed: &Parsed) -> Result<NodeConfig, String> {
     let loaded = NodeConfig::from_properties(&properties);
     let (config, warnings) = loaded.map_err(|error| error.to_string())?;
     for warning in warnings {
-        say::log("WARN", warning.0, "kafka-storage");
+        output::log("WARN", warning.0, "kafka-storage");
     }
     Ok(config)
 }
@@ -197,7 +197,7 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     let names = parts.filter_map(|part| part.strip_prefix("name="));
     for warning in names.filter_map(|name| milena_auth::scram_name_warning(name.trim_matches('"')))
     {
-        say::log("WARN", warning, "kafka-storage");
+        output::log("WARN", warning, "kafka-storage");
     }
     Ok(0)
 }

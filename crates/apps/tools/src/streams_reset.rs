@@ -12,7 +12,7 @@ use crate::consumer_groups::collect;
 use crate::offsets::{self, EARLIEST, LATEST};
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::reset_offsets::{Failure, Plan, Strategy};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::{connect, topics};
 
 pub const SPEC: Spec = Spec {
@@ -99,11 +99,11 @@ const TARGETS: [&str; 7] = [
 ];
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn check(options: &Options) -> Result<(), Stop> {
-    say::help_when_empty(options)?;
+    output::help_when_empty(options)?;
     if !options.has("application-id") {
         let text = "Missing required option(s) [application-id]";
         return Err(Stop::Usage(text.into()));
@@ -137,7 +137,7 @@ fn failed(reason: impl std::fmt::Display) -> Stop {
 }
 
 fn refused(error: Error) -> Stop {
-    failed(say::with_exception(&error))
+    failed(output::with_exception(&error))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -152,7 +152,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let group = options.value("application-id")?.unwrap_or_default();
     let strategy = Strategy::of(&options, Some(group)).map_err(|failure| match failure {
         Failure::Usage(text) => Stop::Usage(text),
-        Failure::Said { thrown, .. } => failed(thrown),
+        Failure::Exception { exception: thrown, .. } => failed(thrown),
     })?;
     let mut client = connect::open(&properties)?;
     crate::progress::run(async {
@@ -431,10 +431,10 @@ fn narrowed(options: &Options, fitting: Vec<Str>, groups: &[String]) -> Result<V
     let known = groups.iter().any(|group| group == application);
     if !known && !fitting.is_empty() {
         let names: Vec<&str> = fitting.iter().map(Str::as_str).collect();
-        say::err(format_args!(
+        output::err(format_args!(
             "There is no group '{application}', so these topics may belong to another application. None of them is deleted:\n{}\nTo delete them: {} --bootstrap-server {} --application-id {application} --internal-topics {}\n",
             names.join("\n"),
-            say::command("kafka-streams-application-reset"),
+            output::command("kafka-streams-application-reset"),
             options.value("bootstrap-server")?.unwrap_or_default(),
             names.join(",")
         ));
@@ -442,7 +442,7 @@ fn narrowed(options: &Options, fitting: Vec<Str>, groups: &[String]) -> Result<V
     }
     let others = of_longer_names(&fitting, application, groups);
     for (topic, group) in &others {
-        say::err(format_args!(
+        output::err(format_args!(
             "Topic {topic} is not deleted: by its name it belongs to the group '{group}'.\n"
         ));
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::str::FromStr;
 
-use crate::say::{self, out};
+use crate::output::{self, out};
 
 /// A flag: `--name value`, `--name=value`, `-n value`, or a switch.
 #[derive(Clone, Copy, Debug)]
@@ -144,7 +144,7 @@ impl Parsed {
 /// Prints an error on stderr, and returns the exit status.
 pub(crate) fn status(done: Result<i32, String>) -> i32 {
     done.unwrap_or_else(|message| {
-        say::err(format_args!("{message}\n"));
+        output::err(format_args!("{message}\n"));
         1
     })
 }
@@ -176,7 +176,7 @@ impl Tool {
                 help_status
             }
             Err(Refused::Wrong(text)) => {
-                say::err(format_args!("{text}"));
+                output::err(format_args!("{text}"));
                 1
             }
         }

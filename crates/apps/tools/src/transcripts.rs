@@ -19,12 +19,12 @@ use crate::console_producer::{self, lines::LineReader};
 use crate::consumer_groups::collect::{Group, Listed, Member};
 use crate::consumer_groups::{self, tables};
 use crate::options::{Options, Spec};
-use crate::say::Stop;
+use crate::output::Stop;
 use crate::topics::describe::{Partition, Report, Topic};
 use crate::{
     acls, client_metrics, cluster, configs, connect, console_consumer, console_share_consumer,
     delegation_tokens, delete_records, features, get_offsets, groups, leader_election, log_dirs,
-    metadata_quorum, perf, reassign, reset_offsets, say, share_groups, storage, streams_groups,
+    metadata_quorum, perf, reassign, reset_offsets, output, share_groups, storage, streams_groups,
     subcommands, topics, transactions,
 };
 
@@ -130,7 +130,7 @@ fn command_lines() {
 /// Times, partitions and files of `--reset-offsets`; `\n` stands for a line's end.
 #[test]
 fn offset_resets() {
-    let told =
+    let render =
         |result: Result<String, String>| result.unwrap_or_else(|reason| format!("refused: {reason}"));
     let plans = |text: &str, single: Option<&str>| {
         reset_offsets::csv::parse(&text.replace("\\n", "\n"), single)
@@ -138,19 +138,19 @@ fn offset_resets() {
     check("offset_resets.txt", |line| {
         let (what, rest) = line.split_once(' ').unwrap_or((line, ""));
         match what {
-            "datetime" => told(reset_offsets::times::datetime(rest).map(say::timestamp)),
-            "duration" => told(reset_offsets::times::duration(rest).map(|ms| format!("{ms} ms"))),
-            "partitions" => told(
+            "datetime" => render(reset_offsets::times::datetime(rest).map(output::timestamp)),
+            "duration" => render(reset_offsets::times::duration(rest).map(|ms| format!("{ms} ms"))),
+            "partitions" => render(
                 reset_offsets::partitions(rest)
                     .map(|topic_partitions| format!("{topic_partitions:?}")),
             ),
             "file" => {
-                told(plans(rest, Some("g1")).map(|plans| framed(&reset_offsets::table(&plans))))
+                render(plans(rest, Some("g1")).map(|plans| framed(&reset_offsets::table(&plans))))
             }
             "file-of-groups" => {
-                told(plans(rest, None).map(|plans| framed(&reset_offsets::table(&plans))))
+                render(plans(rest, None).map(|plans| framed(&reset_offsets::table(&plans))))
             }
-            "export" => told(
+            "export" => render(
                 plans(rest, None).map(|plans| framed(&reset_offsets::csv::text(&plans, false))),
             ),
             "deleted" => {
@@ -245,11 +245,11 @@ fn config_pairs() {
             names: vec![name.to_string()],
         };
         let added = pairs.into_iter().collect();
-        let say = |name: &str| match configs::check_client_keys(&named(name), &added, &[]) {
+        let check_keys = |name: &str| match configs::check_client_keys(&named(name), &added, &[]) {
             Ok(()) => "taken".to_string(),
             Err(reason) => reason,
         };
-        format!("by name: {}\nby default: {}", say("x"), say(""))
+        format!("by name: {}\nby default: {}", check_keys("x"), check_keys(""))
     });
 }
 

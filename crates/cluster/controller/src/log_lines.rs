@@ -211,22 +211,22 @@ impl ChangeLog {
             leader => format!("broker {leader} leads {}", by_topic(partitions)),
         });
         let mut lines = Vec::new();
-        let mut tell = |what: &str, things: Vec<String>| {
+        let mut add_line = |what: &str, things: Vec<String>| {
             if !things.is_empty() {
                 let text = format!("{what}: {}", named_of(&things));
                 lines.push(LogLine { text, warns: false });
             }
         };
-        tell("topics were created", created.collect());
-        tell("partitions were added", grown.collect());
-        tell("topics were deleted", self.deleted);
-        tell("configs were changed", configs.collect());
-        tell("quotas were changed", self.quotas);
-        tell("SCRAM credentials were changed", self.users);
-        tell("ACLs were changed", self.acls);
-        tell("delegation tokens were changed", self.tokens);
-        tell("features were changed", self.features);
-        tell("replicas were reassigned", self.replaced);
+        add_line("topics were created", created.collect());
+        add_line("partitions were added", grown.collect());
+        add_line("topics were deleted", self.deleted);
+        add_line("configs were changed", configs.collect());
+        add_line("quotas were changed", self.quotas);
+        add_line("SCRAM credentials were changed", self.users);
+        add_line("ACLs were changed", self.acls);
+        add_line("delegation tokens were changed", self.tokens);
+        add_line("features were changed", self.features);
+        add_line("replicas were reassigned", self.replaced);
         let plain = |text| LogLine { text, warns: false };
         lines.extend(self.brokers.into_iter().map(plain));
         lines.extend(led.map(plain));
@@ -342,13 +342,13 @@ mod tests {
 
     const ID: Uuid = Uuid::DIRECTORY_LOST;
 
-    fn told(state: &ControllerState, records: &[MetadataRecord]) -> Vec<String> {
+    fn logged(state: &ControllerState, records: &[MetadataRecord]) -> Vec<String> {
         let mut change_log = ChangeLog::default();
         records
             .iter()
             .for_each(|record| change_log.take(state, record));
         let lines = change_log.lines(state).into_iter();
-        let shown = |told: LogLine| format!("{}{}", if told.warns { "! " } else { "" }, told.text);
+        let shown = |line: LogLine| format!("{}{}", if line.warns { "! " } else { "" }, line.text);
         lines.map(shown).collect()
     }
 
@@ -387,16 +387,16 @@ mod tests {
         let empty = ControllerState::new(Image::default(), Offset::ZERO);
         let created =
             format!("topics were created: orders (id {ID}, 2 partitions, replication factor 2)");
-        assert_eq!(told(&empty, &topic()), [created]);
+        assert_eq!(logged(&empty, &topic()), [created]);
         let state = with_topic();
         let more = &topic()[1..2];
         assert_eq!(
-            told(&state, more),
+            logged(&state, more),
             ["partitions were added: orders (from 2 to 3)"]
         );
         let removed = MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: ID });
         let deleted = format!("topics were deleted: orders (id {ID})");
-        assert_eq!(told(&state, &[removed]), [deleted]);
+        assert_eq!(logged(&state, &[removed]), [deleted]);
     }
 
     #[test]
@@ -416,7 +416,7 @@ mod tests {
             config("log.segment.bytes", None),
         ];
         assert_eq!(
-            told(&with_topic(), &changes),
+            logged(&with_topic(), &changes),
             [
                 "configs were changed: broker 1: ssl.key.password set, no.such.key set, log.retention.ms=1000, log.segment.bytes unset"
             ]
@@ -437,14 +437,14 @@ mod tests {
         let same = LeaderRecoveryState::NO_CHANGE;
         let recovering = LeaderRecoveryState::Recovering.value();
         let changes = [change(0, NO_LEADER, same), change(1, 2, recovering)];
-        let lines = told(&with_topic(), &changes);
+        let lines = logged(&with_topic(), &changes);
         assert_eq!(
             lines[..2],
             ["no leader for orders-0", "broker 2 leads orders-1"]
         );
         assert!(lines[2].starts_with("! unclean election") && lines[2].ends_with("orders-1"));
         let unchanged = [change(0, NO_LEADER_CHANGE, same), change(0, 1, same)];
-        assert!(told(&with_topic(), &unchanged).is_empty());
+        assert!(logged(&with_topic(), &unchanged).is_empty());
     }
 
     #[test]

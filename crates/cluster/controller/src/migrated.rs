@@ -13,7 +13,7 @@ const UPGRADE: i8 = 1;
 impl Controller {
     /// This also works before the first records are replayed.
     pub(crate) fn was_migrated(&self) -> bool {
-        let says_so = |record: &MetadataRecord| match record {
+        let marks_migration = |record: &MetadataRecord| match record {
             MetadataRecord::Config(config) => {
                 config.resource_type == ConfigResource::BROKER
                     && *config.name == *MIGRATION_UNFINISHED
@@ -21,7 +21,7 @@ impl Controller {
             _ => false,
         };
         self.state.image.configs.is_migration_unfinished()
-            || self.bootstrap.iter().any(|(record, _)| says_so(record))
+            || self.bootstrap.iter().any(|(record, _)| marks_migration(record))
     }
 
     /// Enables eligible leader replicas once every replica is in sync. By then every broker has registered and has all

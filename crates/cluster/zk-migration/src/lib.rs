@@ -35,7 +35,7 @@ pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
 pub use give_back::give_back;
 pub use membership::{
     Addresses, Member, MembershipError, NextSync, NodeStorage, OwnListener, Register, RunningNode,
-    cluster_id, format_by_hand, look, note_returned, running, tell_last,
+    cluster_id, format_by_hand, look, note_returned, running, write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
 pub use properties::{ADD_SCRAM, Place, ZooKeeperStart, listeners_of_old_keys};

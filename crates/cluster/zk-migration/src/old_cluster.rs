@@ -45,13 +45,13 @@ pub trait OldCluster {
         options: &Options,
     ) -> Result<(Arc<MigratedMetadata>, Formatted), String>;
 
-    /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `say`
+    /// Writes a stopped node's metadata to ZooKeeper. A killed node appears to run until its session expires; `report`
     /// reports that wait.
-    fn tell_last(
+    fn write_final_metadata(
         &mut self,
         request: &FormatRequest,
         image: Option<&Image>,
-        say: &dyn Fn(&str),
+        report: &dyn Fn(&str),
     ) -> Result<(), String>;
 
     /// Records that a node was rolled back. Returns the ids of the brokers that have not been rolled back yet.

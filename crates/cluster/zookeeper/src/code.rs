@@ -57,7 +57,7 @@ impl Code {
     }
 
     /// Whether no response was received, so that the request may be retried.
-    pub fn is_unheard(self) -> bool {
+    pub fn is_retriable(self) -> bool {
         matches!(
             self,
             Code::ConnectionLoss | Code::TimedOut | Code::SessionExpired | Code::SessionMoved

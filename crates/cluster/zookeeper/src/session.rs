@@ -101,7 +101,7 @@ pub struct Session {
     sent: VecDeque<Sent>,
     next_xid: i32,
     last_sent: Instant,
-    last_heard: Instant,
+    last_received: Instant,
     out: VecDeque<Action>,
     logs_in: bool,
     owns: bool,
@@ -129,7 +129,7 @@ impl Session {
             sent: VecDeque::new(),
             next_xid: 1,
             last_sent: Instant::ZERO,
-            last_heard: Instant::ZERO,
+            last_received: Instant::ZERO,
             out: VecDeque::new(),
             logs_in: false,
             owns: false,
@@ -254,9 +254,9 @@ impl Session {
                 Ok(None) => return,
                 Err(reason) => return self.give_up(reason.0, now),
             };
-            self.last_heard = now;
+            self.last_received = now;
             let read = match self.state {
-                State::Open => self.hear(&frame),
+                State::Open => self.on_frame(&frame),
                 State::Proving { .. } => self.be_challenged(&frame),
                 _ => self.be_greeted(&frame, now),
             };
@@ -343,7 +343,7 @@ impl Session {
         }
     }
 
-    fn hear(&mut self, frame: &[u8]) -> Result<(), Malformed> {
+    fn on_frame(&mut self, frame: &[u8]) -> Result<(), Malformed> {
         let mut from = Reader(frame);
         let (xid, zxid, code) = (from.int()?, from.long()?, from.int()?);
         self.last_zxid = self.last_zxid.max(zxid);
@@ -365,8 +365,8 @@ impl Session {
             code => Ok(Err(Code::of(code))),
         };
         // The caller gets a result even if the response is malformed.
-        let told = response.clone().unwrap_or(Err(Code::ConnectionLoss));
-        self.out.push_back(Action::Response(sent.tag, told));
+        let result = response.clone().unwrap_or(Err(Code::ConnectionLoss));
+        self.out.push_back(Action::Response(sent.tag, result));
         match response? {
             Err(Code::SessionExpired) => Err(Malformed("the session has expired")),
             _ => Ok(()),
@@ -413,7 +413,7 @@ impl Session {
 
     /// Give up after two thirds of the timeout, leaving the rest to reach another server.
     fn silent_at(&self) -> Instant {
-        self.last_heard + self.timeout * 2 / 3
+        self.last_received + self.timeout * 2 / 3
     }
 
     /// When [`Session::poll`] must next be called if no bytes arrive.

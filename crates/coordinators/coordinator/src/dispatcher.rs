@@ -203,14 +203,14 @@ impl<S: Shard, To> Dispatcher<S, To> {
     }
 
     /// Notifies a shard and discards the result.
-    pub fn tell<Q: ShardOperation<S>>(&mut self, shard: i32, operation: Q, now: Now) {
+    pub fn notify<Q: ShardOperation<S>>(&mut self, shard: i32, operation: Q, now: Now) {
         self.route(None, shard, operation, now);
     }
 
-    /// Like [`Dispatcher::tell`], for all active shards.
-    pub fn tell_all<Q: ShardOperation<S> + Clone>(&mut self, operation: &Q, now: Now) {
+    /// Like [`Dispatcher::notify`], for all active shards.
+    pub fn notify_all<Q: ShardOperation<S> + Clone>(&mut self, operation: &Q, now: Now) {
         for shard in self.runtime.active().collect::<Vec<_>>() {
-            self.tell(shard, operation.clone(), now);
+            self.notify(shard, operation.clone(), now);
         }
     }
 

@@ -38,14 +38,14 @@ impl TxnRecord {
 
     /// Decodes a record and copies its data. `Ok(None)`: the record type is unknown.
     pub(crate) fn decode(record: KeyValue) -> Result<Option<TxnRecord>, String> {
-        let said = |error: DecodeError| error.to_string();
+        let to_message = |error: DecodeError| error.to_string();
         let TransactionCoordinatorKey::TransactionLog(key) =
             match TransactionCoordinatorKey::decode(&record.key) {
                 Ok(key) => key,
                 Err(DecodeError::UnknownRecord { .. }) => return Ok(None),
-                Err(error) => return Err(said(error)),
+                Err(error) => return Err(to_message(error)),
             };
-        let decode = |bytes| TransactionCoordinatorValue::decode(0, bytes).map_err(said);
+        let decode = |bytes| TransactionCoordinatorValue::decode(0, bytes).map_err(to_message);
         let decoded = record.value.as_ref().map(decode).transpose()?;
         let version = decoded.as_ref().map_or(0, |(_, version)| *version);
         let transaction = match decoded {

@@ -384,7 +384,7 @@ impl NodeConfig {
 
     /// Whether the node may advertise the address that a client connected to. This requires a single-node cluster,
     /// since other nodes would have to know the address, and no TLS, since certificates are issued for host names.
-    pub(crate) fn tells_arrival(&self, endpoint: &Endpoint) -> bool {
+    pub(crate) fn advertises_local_address(&self, endpoint: &Endpoint) -> bool {
         let has_tls = matches!(
             endpoint.protocol,
             SecurityProtocol::Ssl | SecurityProtocol::SaslSsl

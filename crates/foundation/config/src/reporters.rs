@@ -55,9 +55,9 @@ mod tests {
                     kafka.metrics.reporters=com.example.ToGraphite\n";
         let properties = Properties::parse(text.as_bytes()).unwrap();
         let (_, warnings) = NodeConfig::from_properties(&properties).unwrap();
-        let said: Vec<String> = warnings.into_iter().map(|warning| warning.0).collect();
-        assert_eq!(said.len(), 2, "{said:?}");
-        assert!(said[0].contains("Cruise Control's metrics topic is not supported yet"));
-        assert!(said[1].contains("OTEL_EXPORTER_OTLP_ENDPOINT"));
+        let messages: Vec<String> = warnings.into_iter().map(|warning| warning.0).collect();
+        assert_eq!(messages.len(), 2, "{messages:?}");
+        assert!(messages[0].contains("Cruise Control's metrics topic is not supported yet"));
+        assert!(messages[1].contains("OTEL_EXPORTER_OTLP_ENDPOINT"));
     }
 }

@@ -326,7 +326,7 @@ impl RuleCheck<'_> {
         let brokers = config.advertised_broker_listeners();
         let controllers = config.advertised_controller_listeners();
         for endpoint in brokers.iter().chain(&controllers) {
-            let is_good = endpoint.host != "0.0.0.0" || config.tells_arrival(endpoint);
+            let is_good = endpoint.host != "0.0.0.0" || config.advertises_local_address(endpoint);
             self.require(
                 is_good,
                 "advertised.listeners",

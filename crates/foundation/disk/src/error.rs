@@ -177,12 +177,12 @@ mod tests {
 
     #[test]
     fn running_out_of_files_or_memory_is_not_a_disk_failure() {
-        let told = |op, errno: Errno| is_exhausted(&DiskError::wrap(op, Path::new("/f"), errno));
+        let exhausted = |op, errno: Errno| is_exhausted(&DiskError::wrap(op, Path::new("/f"), errno));
         for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN] {
-            assert!(told(Op::Open, errno), "{errno}");
+            assert!(exhausted(Op::Open, errno), "{errno}");
         }
-        assert!(told(Op::SyncDir, Errno::MFILE), "it was not even opened");
-        assert!(!told(Op::Sync, Errno::NOMEM), "the pages may be gone");
-        assert!(!told(Op::Open, Errno::IO) && !told(Op::Write, Errno::NOSPC));
+        assert!(exhausted(Op::SyncDir, Errno::MFILE), "it was not even opened");
+        assert!(!exhausted(Op::Sync, Errno::NOMEM), "the pages may be gone");
+        assert!(!exhausted(Op::Open, Errno::IO) && !exhausted(Op::Write, Errno::NOSPC));
     }
 }

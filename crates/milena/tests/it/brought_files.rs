@@ -15,8 +15,8 @@ fn properties_of_an_older_kafka_start_a_node() {
         .with("group.consumer.assignors", &assignors);
     let node = home.start();
     let sent = ["--topic", "t", "--max-messages", "5"];
-    let (status, _, said) = tool(&node, "kafka-verifiable-producer", &sent);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(&node, "kafka-verifiable-producer", &sent);
+    assert_eq!(status, 0, "{stderr}");
     let read = [
         "--group-protocol",
         "consumer",
@@ -24,8 +24,8 @@ fn properties_of_an_older_kafka_start_a_node() {
         "range",
     ];
     let read = [&["--group-id", "g"], &sent[..], &read[..]].concat();
-    let (status, _, said) = tool(&node, "kafka-verifiable-consumer", &read);
-    assert_eq!(status, 0, "the assignor has its short name, too: {said}");
+    let (status, _, stderr) = tool(&node, "kafka-verifiable-consumer", &read);
+    assert_eq!(status, 0, "the assignor has its short name, too: {stderr}");
 }
 
 /// Otherwise a user who may alter configs could read the server's files (CVE-2026-112375).
@@ -43,15 +43,15 @@ fn only_the_operators_files_have_config_providers() {
     let node = home.start();
     let broker = ["--entity-type", "brokers", "--entity-name", "1"];
     let describe = [&["--describe", "--all"], &broker[..]].concat();
-    let (_, told, _) = tool(&node, "kafka-configs", &describe);
-    assert!(told.contains("log.retention.hours=3 "), "{told}");
+    let (_, described, _) = tool(&node, "kafka-configs", &describe);
+    assert!(described.contains("log.retention.hours=3 "), "{described}");
     let text = format!("log.retention.ms={}", value("ms"));
     let alter = [&["--alter", "--add-config", &text], &broker[..]].concat();
-    let (status, _, said) = tool(&node, "kafka-configs", &alter);
-    assert_eq!(status, 1, "the text is no number: {said}");
+    let (status, _, stderr) = tool(&node, "kafka-configs", &alter);
+    assert_eq!(status, 1, "the text is no number: {stderr}");
     assert!(
-        said.contains(&value("ms")) && !said.contains("100000"),
-        "{said}"
+        stderr.contains(&value("ms")) && !stderr.contains("100000"),
+        "{stderr}"
     );
 
     let client = home.path().join("client.properties");
@@ -61,12 +61,12 @@ fn only_the_operators_files_have_config_providers() {
     );
     fs::write(&client, text).expect("it is written");
     let file = client.display().to_string();
-    let (_, _, said) = tool(
+    let (_, _, stderr) = tool(
         &node,
         "kafka-topics",
         &["--list", "--command-config", &file],
     );
-    assert!(said.contains("Invalid value from-a-file"), "{said}");
+    assert!(stderr.contains("Invalid value from-a-file"), "{stderr}");
 }
 
 #[test]
@@ -79,15 +79,15 @@ fn the_first_key_of_a_marked_file_counts() {
     for bytes in [text.as_bytes(), &utf_16] {
         fs::write(&file, bytes).expect("it is written");
         let path = file.display().to_string();
-        let (status, _, said) = tool(
+        let (status, _, stderr) = tool(
             &node,
             "kafka-topics",
             &["--list", "--command-config", &path],
         );
         assert_eq!(status, 1);
         assert!(
-            said.contains("Invalid value soon for configuration default.api.timeout.ms"),
-            "{said}"
+            stderr.contains("Invalid value soon for configuration default.api.timeout.ms"),
+            "{stderr}"
         );
     }
 }

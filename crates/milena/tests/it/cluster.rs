@@ -139,8 +139,8 @@ fn quorum_tool(args: &[&str]) {
         .args(args)
         .output()
         .expect("the tool runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{args:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{args:?}: {stderr}");
 }
 
 fn directory_id(home: &Home) -> String {

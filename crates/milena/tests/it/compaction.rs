@@ -258,8 +258,8 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         is_clean(&mut wire, "ruled", 20, 2)
     });
     // 43,690 slots of 24 bytes at a load factor of 0.0001 hold four keys.
-    let said = |keys: u64| home.log().contains(&format!(" keys={keys} "));
-    assert!(said(4) && !said(8));
+    let has_logged = |keys: u64| home.log().contains(&format!(" keys={keys} "));
+    assert!(has_logged(4) && !has_logged(8));
     alter(
         &mut wire,
         BROKER,
@@ -269,7 +269,7 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
     );
     home.within(EFFECT_WITHIN, "log.cleaner.dedupe.buffer.size", || {
         round(&mut wire, "ruled", 20, Some("w"));
-        said(8)
+        has_logged(8)
     });
     let before = home.log().len();
     alter(&mut wire, BROKER, "", "log.cleaner.threads", "2");
@@ -311,7 +311,7 @@ fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
 }
 
 #[test]
-fn the_topic_keys_of_the_broker_rule_where_a_topic_says_nothing() {
+fn broker_defaults_apply_to_topics_without_overrides() {
     let never = i64::MAX.to_string();
     let home = Home::new()
         .with("log.cleaner.backoff.ms", "3600000")

@@ -255,7 +255,7 @@ fn a_key_is_set_once_and_to_a_value() {
     wire.create_topic("c", 1, &[("retention.ms", "777")]);
     let invalid = ErrorCode::InvalidRequest.code();
     for (kind, name, key) in RESOURCES {
-        for (entries, said) in REFUSED {
+        for (entries, expected) in REFUSED {
             let config = |(operation, value): &(i8, Option<&str>)| AlterableConfig {
                 name: Str::copy(key),
                 config_operation: *operation,
@@ -274,7 +274,7 @@ fn a_key_is_set_once_and_to_a_value() {
             let message = one.error_message.as_deref().unwrap_or_default();
             assert_eq!(
                 (one.error_code, message.strip_suffix(key).unwrap_or(message)),
-                (invalid, said)
+                (invalid, expected)
             );
             let config = |(_, value): &(i8, Option<&str>)| alter_configs_request::AlterableConfig {
                 name: Str::copy(key),

@@ -48,8 +48,8 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
             "The topic t has no partition 7, only 0 to 0",
         ),
     ];
-    for (args, told) in lines {
-        Process::start(&mut consumer(&node, args)).wait_for(told, LIMIT);
+    for (args, expected) in lines {
+        Process::start(&mut consumer(&node, args)).wait_for(expected, LIMIT);
     }
 }
 

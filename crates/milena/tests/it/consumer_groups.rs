@@ -190,7 +190,7 @@ fn classic_join_under(policy: &str) -> i16 {
 }
 
 #[test]
-fn the_policy_says_whether_protocols_mix() {
+fn the_migration_policy_decides_whether_protocols_mix() {
     let refused = classic_join_under("disabled");
     assert_eq!(refused, ErrorCode::InconsistentGroupProtocol.code());
     // It receives a member id with which it may join.

@@ -245,12 +245,12 @@ fn strangers_are_refused_by_name() {
     let stranger = member(4, "broker");
     let other = Uuid([8; 16]).to_string();
     stranger.format_with(&other, InitialControllers::Unspecified);
-    let said = stranger.refusal();
+    let output = stranger.refusal();
     let words =
         format!("{servers} belongs to another cluster: the cluster.id of this node is {other}");
-    assert!(said.contains(&words), "{said}");
+    assert!(output.contains(&words), "{output}");
     let key = "initial.broker.registration.timeout.ms";
-    assert!(said.contains(key), "{said}");
+    assert!(output.contains(key), "{output}");
     // A copy of another broker's directory, made to look like this node's.
     let copy = member(5, "broker");
     copy.format_with(&cluster, InitialControllers::Unspecified);
@@ -258,8 +258,8 @@ fn strangers_are_refused_by_name() {
     let ours = theirs.replace("node.id=1", "node.id=5");
     assert_ne!(ours, theirs);
     fs::write(copy.data().join("meta.properties"), ours).expect("it is written");
-    let said = copy.refusal();
-    assert!(said.contains("INVALID_REGISTRATION"), "{said}");
-    assert!(said.contains("directory.id"), "{said}");
+    let output = copy.refusal();
+    assert!(output.contains("INVALID_REGISTRATION"), "{output}");
+    assert!(output.contains("directory.id"), "{output}");
     println!("strangers: 2");
 }

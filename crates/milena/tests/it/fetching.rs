@@ -247,7 +247,7 @@ fn every_version_reads_the_same_records() {
 }
 
 #[test]
-fn a_session_tells_only_what_changed() {
+fn a_session_returns_only_changed_partitions() {
     let home = Home::new();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);

@@ -168,7 +168,7 @@ fn topics_come_and_go_only_where_that_is_allowed() {
 }
 
 #[test]
-fn clients_are_told_the_advertised_address_and_rack() {
+fn clients_receive_the_advertised_address_and_rack() {
     let home = Home::new()
         .with("advertised.listeners", "PLAINTEXT://kafka.example:19092")
         .with("broker.rack", "rack-7");
@@ -554,7 +554,7 @@ fn what_a_batch_becomes_is_bounded() {
 }
 
 #[test]
-fn data_and_metadata_lie_where_they_are_told() {
+fn data_and_metadata_use_the_configured_directories() {
     let home = without(Home::unformatted(), "log.dirs");
     let (data, meta) = (home.path().join("one"), home.path().join("meta"));
     let home = home

@@ -342,7 +342,7 @@ fn directories_are_chosen_and_refused() {
 /// A broker exits if it cannot report a failed directory, because it would remain the leader of lost partitions. It
 /// also exits if it cannot start serving in time.
 #[test]
-fn a_broker_ends_where_no_controller_hears_of_it() {
+fn a_broker_exits_if_it_cannot_reach_a_controller_in_time() {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let member = |id: usize, roles: &str| {
@@ -379,6 +379,6 @@ fn a_broker_ends_where_no_controller_hears_of_it() {
     });
     assert!(!broker.ended_well());
     let late = member(3, "broker").with("server.max.startup.time.ms", "300");
-    let said = late.refusal();
-    assert!(said.contains("server.max.startup.time.ms"), "{said}");
+    let output = late.refusal();
+    assert!(output.contains("server.max.startup.time.ms"), "{output}");
 }

@@ -58,8 +58,8 @@ fn the_log_names_each_change_and_its_requester() {
     let node = home.start();
     for (name, flags, line) in CHANGES {
         let flags: Vec<&str> = flags.split(' ').collect();
-        let (status, _, said) = tool(&node, name, &flags);
-        assert_eq!(status, 0, "{name} {flags:?}: {said}");
+        let (status, _, stderr) = tool(&node, name, &flags);
+        assert_eq!(status, 0, "{name} {flags:?}: {stderr}");
         home.wait_for_log(line);
     }
     assert!(!home.log().contains("secret"));

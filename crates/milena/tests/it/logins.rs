@@ -52,7 +52,7 @@ fn message(text: &'static str) -> SaslAuthenticateRequest {
 }
 
 #[test]
-fn librdkafka_logs_in_and_a_wrong_password_is_said() {
+fn librdkafka_logs_in_and_a_wrong_password_is_logged() {
     let home = home();
     let node = home.start();
     let fetch = |password: &str| {

@@ -12,8 +12,8 @@ const BYTES_MAX: &str = "max.message.bytes=1000";
 
 fn create(node: &Node, topic: &str) {
     let args = ["--create", "--topic", topic, "--config", BYTES_MAX];
-    let (status, _, said) = tool(node, "kafka-topics", &args);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(node, "kafka-topics", &args);
+    assert_eq!(status, 0, "{stderr}");
 }
 
 fn end(node: &Node, topic: &str) -> String {
@@ -35,8 +35,8 @@ fn typed(node: &Node, topic: &str, lines: &str) -> (i32, String) {
     keyboard.write_all(lines.as_bytes()).expect("it reads");
     drop(keyboard);
     let output = child.wait_with_output().expect("it ends");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    (output.status.code().expect("a status"), said)
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    (output.status.code().expect("a status"), stderr)
 }
 
 #[test]
@@ -54,11 +54,11 @@ fn every_record_of_a_batch_that_is_too_large_arrives() {
         &measured[..],
     ]
     .concat();
-    let (status, _, said) = tool(&node, "kafka-producer-perf-test", &measured);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(&node, "kafka-producer-perf-test", &measured);
+    assert_eq!(status, 0, "{stderr}");
     let verified = ["--topic", "verified", "--max-messages", "200"];
-    let (status, printed, said) = tool(&node, "kafka-verifiable-producer", &verified);
-    assert_eq!(status, 0, "{printed}{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &verified);
+    assert_eq!(status, 0, "{printed}{stderr}");
     let ends = ["typed", "measured", "verified"].map(|topic| end(&node, topic));
     assert_eq!(ends, ["40", "200", "200"]);
 }
@@ -91,18 +91,18 @@ fn a_lost_record_ends_a_tool_with_1() {
     let home = Home::new();
     let node = home.start();
     create(&node, "t");
-    let (status, said) = typed(&node, "t", &format!("before\n{:01000}\nafter\n", 0));
-    assert_eq!(status, 1, "{said}");
-    assert!(said.contains("value: 1000 bytes with error"), "{said}");
-    assert!(said.ends_with("\n1 record was not written\n"), "{said}");
+    let (status, stderr) = typed(&node, "t", &format!("before\n{:01000}\nafter\n", 0));
+    assert_eq!(status, 1, "{stderr}");
+    assert!(stderr.contains("value: 1000 bytes with error"), "{stderr}");
+    assert!(stderr.ends_with("\n1 record was not written\n"), "{stderr}");
     assert_eq!(end(&node, "t"), "2", "only the large one is lost");
     let large = ["--num-records", "3", "--record-size", "1000"];
     let large = [&["--topic", "t", "--throughput", "-1"], &large[..]].concat();
-    let (status, _, said) = tool(&node, "kafka-producer-perf-test", &large);
-    assert_eq!(status, 1, "{said}");
-    assert!(said.ends_with("\n3 records were not written\n"), "{said}");
+    let (status, _, stderr) = tool(&node, "kafka-producer-perf-test", &large);
+    assert_eq!(status, 1, "{stderr}");
+    assert!(stderr.ends_with("\n3 records were not written\n"), "{stderr}");
     let nowhere = ["--topic", "not/a/name", "--max-messages", "2"];
-    let (status, printed, said) = tool(&node, "kafka-verifiable-producer", &nowhere);
-    assert_eq!(status, 1, "{printed}{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &nowhere);
+    assert_eq!(status, 1, "{printed}{stderr}");
     assert!(printed.contains("\"sent\":2,\"acked\":0"), "{printed}");
 }

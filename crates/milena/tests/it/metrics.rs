@@ -8,10 +8,10 @@ use crate::tools::tool;
 
 /// The metrics address from the node's log.
 pub fn address(home: &Home) -> String {
-    let said = "metrics are served on ";
-    home.wait_for_log(said);
+    let prefix = "metrics are served on ";
+    home.wait_for_log(prefix);
     let log = home.log();
-    let (_, rest) = log.split_once(said).expect("it was waited for");
+    let (_, rest) = log.split_once(prefix).expect("it was waited for");
     rest.lines().next().expect("a line").trim().to_owned()
 }
 

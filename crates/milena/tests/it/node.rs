@@ -175,7 +175,7 @@ impl Home {
     }
 
     /// Like `start`, with the log's pipe closed.
-    pub fn start_unheard(&self) -> Node {
+    pub fn start_with_closed_stderr(&self) -> Node {
         let mut command = self.command();
         command.stderr(unread());
         self.launch(command).wait_ready()
@@ -189,11 +189,11 @@ impl Home {
     fn launch(&self, mut command: Command) -> Starting<'_> {
         let mut child = command.spawn().expect("the node is started");
         let stdout = child.stdout.take().expect("it is piped");
-        let (told, hears) = channel();
+        let (sender, receiver) = channel();
         thread::spawn(move || {
             let mut line = String::new();
             let _ = BufReader::new(stdout).read_line(&mut line);
-            let _ = told.send(line);
+            let _ = sender.send(line);
         });
         let node = Node {
             address: String::new(),
@@ -203,7 +203,7 @@ impl Home {
         Starting {
             home: self,
             node,
-            line: hears,
+            line: receiver,
         }
     }
 
@@ -217,11 +217,11 @@ impl Home {
             _dir: self.dir.clone(),
         };
         let status = node.wait();
-        let said = self.log()[before..].to_owned();
-        assert!(!status.success(), "it ended well: {said}");
-        assert_eq!(status.code(), Some(1), "it should exit with 1: {said}");
-        assert!(!said.contains("panicked"), "{said}");
-        said
+        let output = self.log()[before..].to_owned();
+        assert!(!status.success(), "it ended well: {output}");
+        assert_eq!(status.code(), Some(1), "it should exit with 1: {output}");
+        assert!(!output.contains("panicked"), "{output}");
+        output
     }
 
     /// Polls a condition. On timeout, it fails with the node's whole log.

@@ -38,12 +38,12 @@ fn a_version_refuses_what_only_later_ones_know() {
         }]),
         ..Default::default()
     };
-    let told = [10, 11, 12].map(|version| {
+    let results = [10, 11, 12].map(|version| {
         let response = wire.call(&by_id, version);
         (response.topics[0].error_code, response.brokers.len())
     });
     let unknown = ErrorCode::UnknownTopicId.code();
-    assert_eq!(told, [(INVALID, 0), (INVALID, 0), (unknown, 1)]);
+    assert_eq!(results, [(INVALID, 0), (INVALID, 0), (unknown, 1)]);
     // A client would retry a "not available" error indefinitely.
     let share = FindCoordinatorRequest {
         key_type: 2,
@@ -146,14 +146,14 @@ fn a_resource_that_is_altered_twice_is_altered_by_neither() {
         validate_only: false,
     };
     let response = wire.call(&replaced, 2);
-    let mut told: Vec<_> = response
+    let mut results: Vec<_> = response
         .responses
         .iter()
         .map(|resource| (resource.resource_name.to_string(), resource.error_code))
         .collect();
-    told.sort();
+    results.sort();
     let expected = [("t", INVALID), ("t", INVALID), ("u", 0)];
-    assert_eq!(told, expected.map(|(name, code)| (name.to_owned(), code)));
+    assert_eq!(results, expected.map(|(name, code)| (name.to_owned(), code)));
 }
 
 #[test]

@@ -9,9 +9,9 @@ use milena_base::Uuid;
 use crate::node::Home;
 use crate::wire::Wire;
 
-fn assert_says(said: &str, words: &[&str]) {
+fn assert_contains(output: &str, words: &[&str]) {
     for word in words {
-        assert!(said.contains(word), "{word:?} is not in: {said}");
+        assert!(output.contains(word), "{word:?} is not in: {output}");
     }
 }
 
@@ -21,7 +21,7 @@ fn a_port_in_use_is_named() {
     let port = taken.local_addr().expect("an address").port();
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0");
     let home = Home::new().with("listeners", &listeners);
-    assert_says(
+    assert_contains(
         &home.refusal(),
         &["PLAINTEXT", &format!("127.0.0.1:{port}")],
     );
@@ -36,7 +36,7 @@ fn a_port_in_use_is_named() {
 fn foreign_directories_are_named_in_the_error() {
     let unformatted = Home::unformatted();
     let data = unformatted.data().display().to_string();
-    assert_says(&unformatted.refusal(), &[&data, "format"]);
+    assert_contains(&unformatted.refusal(), &[&data, "format"]);
     assert_eq!(
         fs::read_dir(unformatted.data()).unwrap().count(),
         1,
@@ -44,7 +44,7 @@ fn foreign_directories_are_named_in_the_error() {
     );
 
     let other_node = Home::new().with("node.id", "2");
-    assert_says(
+    assert_contains(
         &other_node.refusal(),
         &["meta.properties", "node 1", "node.id is 2"],
     );
@@ -61,8 +61,8 @@ fn foreign_directories_are_named_in_the_error() {
         .properties
         .set("log.dirs", format!("{first},{}", second.display()));
     let ids = [Uuid([7; 16]).to_string(), Uuid([8; 16]).to_string()];
-    let said = split.refusal();
-    assert_says(&said, &["meta.properties", &ids[0], &ids[1]]);
+    let output = split.refusal();
+    assert_contains(&output, &["meta.properties", &ids[0], &ids[1]]);
 
     let broken = Home::new();
     fs::write(
@@ -70,13 +70,13 @@ fn foreign_directories_are_named_in_the_error() {
         b"version=1\nnode.id=one\n",
     )
     .unwrap();
-    assert_says(&broken.refusal(), &["meta.properties"]);
+    assert_contains(&broken.refusal(), &["meta.properties"]);
 
     let file = Home::new();
     let no_dir = file.path().join("file");
     fs::write(&no_dir, b"").unwrap();
     let file = file.with("log.dirs", &no_dir.display().to_string());
-    assert_says(&file.refusal(), &[&no_dir.display().to_string()]);
+    assert_contains(&file.refusal(), &[&no_dir.display().to_string()]);
     println!("refusals: 5 directories");
 }
 
@@ -84,7 +84,7 @@ fn foreign_directories_are_named_in_the_error() {
 fn a_second_process_on_the_same_directory_is_refused() {
     let home = Home::new();
     let node = home.start();
-    assert_says(
+    assert_contains(
         &home.refusal(),
         &[&home.data().display().to_string(), ".lock"],
     );
@@ -123,13 +123,13 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
         ("client.quota.callback.class", "com.example.Quotas"),
     ];
     for (key, value) in cases {
-        let said = Home::new().with(key, value).refusal();
-        assert_says(&said, &[key]);
+        let output = Home::new().with(key, value).refusal();
+        assert_contains(&output, &[key]);
     }
     // An unknown key causes only a warning.
     let home = Home::new().with("no.such.key", "1");
     home.start().stop();
-    assert_says(&home.log(), &["no.such.key"]);
+    assert_contains(&home.log(), &["no.such.key"]);
     println!("refusals: {} values", cases.len());
 }
 
@@ -143,7 +143,7 @@ fn an_empty_name_of_a_properties_file_starts_no_new_cluster() {
         .output()
         .expect("it runs");
     assert_eq!(started.status.code(), Some(1));
-    let said = String::from_utf8_lossy(&started.stderr);
-    assert_says(&said, &["the name of the properties file is empty"]);
+    let output = String::from_utf8_lossy(&started.stderr);
+    assert_contains(&output, &["the name of the properties file is empty"]);
     assert_eq!(fs::read_dir(&here).expect("it is there").count(), 0);
 }

@@ -61,7 +61,7 @@ fn a_client_finds_what_it_created_with_its_next_request() {
 }
 
 #[test]
-fn what_is_off_says_so() {
+fn disabled_security_features_return_errors() {
     let node = Home::new().start();
     let mut wire = Wire::connect(&node.address);
     let off = ErrorCode::SecurityDisabled.code();

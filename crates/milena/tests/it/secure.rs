@@ -46,8 +46,8 @@ fn produce(node: &Node, file: &str) -> (bool, String) {
     stdin.write_all(b"one\ntwo\n").expect("it reads");
     drop(stdin);
     let ended = producer.wait_with_output().expect("it ends");
-    let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-    (ended.status.success(), said)
+    let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
+    (ended.status.success(), stderr)
 }
 
 #[test]
@@ -59,24 +59,24 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
     let by = |file: &str, name: &str, args: &[&str]| {
         tool(&node, name, &[&["--command-config", file], args].concat())
     };
-    let (status, _, said) = by(&admin, "kafka-topics", &["--create", "--topic", "t"]);
-    assert_eq!(status, 0, "{said}");
-    let (sent, said) = produce(&node, &admin);
-    assert!(sent, "{said}");
+    let (status, _, stderr) = by(&admin, "kafka-topics", &["--create", "--topic", "t"]);
+    assert_eq!(status, 0, "{stderr}");
+    let (sent, stderr) = produce(&node, &admin);
+    assert!(sent, "{stderr}");
     let read = ["--topic", "t", "--from-beginning", "--max-messages", "2"];
-    let (status, records, said) = by(&admin, "kafka-console-consumer", &read);
-    assert_eq!((status, &records[..]), (0, "one\ntwo\n"), "{said}");
+    let (status, records, stderr) = by(&admin, "kafka-console-consumer", &read);
+    assert_eq!((status, &records[..]), (0, "one\ntwo\n"), "{stderr}");
 
-    let (status, _, said) = tool(&node, "kafka-topics", &["--list"]);
+    let (status, _, stderr) = tool(&node, "kafka-topics", &["--list"]);
     assert_eq!(status, 1, "anonymous clients are rejected");
-    assert!(said.contains("uses TLS"), "{said}");
+    assert!(stderr.contains("uses TLS"), "{stderr}");
     let text = fs::read_to_string(&file).expect("it is there");
     let refuses = |text: &str, expected: &str| {
         let file = home.path().join("refused.properties");
         fs::write(&file, text).expect("written");
         let file = file.display().to_string();
-        let (status, _, said) = by(&file, "kafka-topics", &["--list"]);
-        assert!(status == 1 && said.contains(expected), "{said}");
+        let (status, _, stderr) = by(&file, "kafka-topics", &["--list"]);
+        assert!(status == 1 && stderr.contains(expected), "{stderr}");
     };
     let (before, _) = text.split_once("password=\"").expect("it has a password");
     let (_, after) = text.split_once("\";").expect("it ends");
@@ -94,8 +94,8 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
         "alice",
     ];
     let password = ["--add-config", "SCRAM-SHA-512=[password=secret]"];
-    let (status, _, said) = by(&admin, "kafka-configs", &[&alter[..], &password].concat());
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = by(&admin, "kafka-configs", &[&alter[..], &password].concat());
+    assert_eq!(status, 0, "{stderr}");
     let alice = home.path().join("alice.properties");
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     let jaas = format!("{module} required username=\"alice\" password=\"secret\";");
@@ -105,8 +105,8 @@ fn one_command_makes_a_cluster_that_lets_in_only_its_users() {
     home.within(TIMEOUT, "a new user is let in", || {
         by(&alice, "kafka-topics", &["--list"]).0 == 0
     });
-    let (sent, said) = produce(&node, &alice);
-    assert!(!sent && said.contains("Not authorized"), "{said}");
+    let (sent, stderr) = produce(&node, &alice);
+    assert!(!sent && stderr.contains("Not authorized"), "{stderr}");
 
     check_certificates(&home.path().join("server.properties"));
     node.stop();
@@ -132,7 +132,7 @@ fn check_certificates(server: &Path) {
 }
 
 #[test]
-fn a_client_that_expects_tls_or_a_login_where_there_is_none_is_told() {
+fn a_client_with_tls_or_sasl_on_a_plaintext_listener_gets_a_clear_error() {
     let home = Home::new();
     let node = home.start();
     let file = home.path().join("client.properties");
@@ -148,8 +148,8 @@ fn a_client_that_expects_tls_or_a_login_where_there_is_none_is_told() {
         fs::write(&file, format!("security.protocol={protocol}\n{login}")).expect("written");
         let path = file.display().to_string();
         let list = ["--list", "--command-config", &path];
-        let (status, _, said) = tool(&node, "kafka-topics", &list);
+        let (status, _, stderr) = tool(&node, "kafka-topics", &list);
         assert_eq!(status, 1);
-        assert!(said.contains(expected), "{protocol}: {said}");
+        assert!(stderr.contains(expected), "{protocol}: {stderr}");
     }
 }

@@ -21,8 +21,8 @@ fn home() -> Home {
 }
 
 fn done(node: &Node, name: &str, args: &[&str]) -> String {
-    let (status, out, said) = tool(node, name, args);
-    assert_eq!(status, 0, "{name} {args:?}: {out}{said}");
+    let (status, out, stderr) = tool(node, name, args);
+    assert_eq!(status, 0, "{name} {args:?}: {out}{stderr}");
     out
 }
 

@@ -31,12 +31,12 @@ fn java_only_settings_get_one_warning_each_in_a_json_log() {
         .lines()
         .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))
         .collect();
-    for said in ["JMX_PORT=9999 opens no port", REPORTER] {
-        let about = |line: &&Value| line["message"].as_str().unwrap_or_default().contains(said);
+    for text in ["JMX_PORT=9999 opens no port", REPORTER] {
+        let about = |line: &&Value| line["message"].as_str().unwrap_or_default().contains(text);
         let found: Vec<&Value> = lines.iter().filter(about).collect();
         assert!(
             matches!(found[..], [line] if line["level"] == "WARN"),
-            "{said}: {log}"
+            "{text}: {log}"
         );
     }
 }
@@ -48,19 +48,19 @@ type Request = (String, Vec<u8>);
 fn collector(responses: &'static [&'static str]) -> (String, Receiver<Request>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    let (told, hears) = channel();
+    let (sender, receiver) = channel();
     thread::spawn(move || {
         for (at, stream) in listener.incoming().enumerate() {
             let response = responses[at.min(responses.len() - 1)];
-            if stream.is_ok_and(|stream| take(stream, response, &told).is_err()) {
+            if stream.is_ok_and(|stream| take(stream, response, &sender).is_err()) {
                 return;
             }
         }
     });
-    (address, hears)
+    (address, receiver)
 }
 
-fn take(stream: TcpStream, response: &str, told: &Sender<Request>) -> Result<(), ()> {
+fn take(stream: TcpStream, response: &str, sender: &Sender<Request>) -> Result<(), ()> {
     let mut reader = BufReader::new(stream);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
@@ -78,7 +78,7 @@ fn take(stream: TcpStream, response: &str, told: &Sender<Request>) -> Result<(),
         .into_inner()
         .write_all(response.as_bytes())
         .expect("it is written");
-    told.send((head, body)).map_err(drop)
+    sender.send((head, body)).map_err(drop)
 }
 
 fn has(body: &[u8], text: &str) -> bool {
@@ -104,8 +104,8 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
         "--interval",
         "200",
     ];
-    let (status, _, said) = tool(&node, "kafka-client-metrics", &subscription);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(&node, "kafka-client-metrics", &subscription);
+    assert_eq!(status, 0, "{stderr}");
 
     let mut config = ClientConfig::new();
     config
@@ -190,8 +190,8 @@ fn kafka_jmx_prints_the_numbers_under_their_old_names() {
             text(output.stderr),
         )
     };
-    let (status, shown, said) = run("open sesame", &["--object-name", BEAN]);
-    assert_eq!(said, format!("Trying to connect to JMX url: {url}\n"));
+    let (status, shown, stderr) = run("open sesame", &["--object-name", BEAN]);
+    assert_eq!(stderr, format!("Trying to connect to JMX url: {url}\n"));
     let lines: Vec<&str> = shown.lines().collect();
     let [titles, values] = lines[..] else {
         panic!("a line of titles and one of values: {shown}");
@@ -213,7 +213,7 @@ fn kafka_jmx_prints_the_numbers_under_their_old_names() {
         shown.contains(&format!("{BEAN},topic=orders:Count\t100\n")),
         "{shown}"
     );
-    let (status, _, said) = run("wrong", &[]);
+    let (status, _, stderr) = run("wrong", &[]);
     assert_eq!(status, Some(1));
-    assert!(said.contains("--jmx-auth-prop username=password"), "{said}");
+    assert!(stderr.contains("--jmx-auth-prop username=password"), "{stderr}");
 }

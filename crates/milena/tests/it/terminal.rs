@@ -36,7 +36,7 @@ fn read_until(terminal: &mut File, until: &str) -> String {
 
 /// Runs a tool against a server that accepts connections but never responds, and returns its output up to and including
 /// `until`.
-fn said(args: &[&str], until: &str) -> String {
+fn terminal_output(args: &[&str], until: &str) -> String {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("it is bound").to_string();
     let (mut ours, theirs) = terminal();
@@ -58,7 +58,7 @@ fn said(args: &[&str], until: &str) -> String {
 #[test]
 fn a_wait_of_more_than_a_second_is_announced() {
     let until = "Waiting for the cluster for 1 s";
-    let text = said(&["kafka-topics", "--list"], until);
+    let text = terminal_output(&["kafka-topics", "--list"], until);
     assert!(text.contains(until), "{text:?}");
 }
 
@@ -91,12 +91,12 @@ const PANICKED: i32 = 101;
 #[test]
 fn output_need_not_be_read_to_the_end() {
     let home = Home::new();
-    let node = home.start_unheard();
+    let node = home.start_with_closed_stderr();
     let sent = ["--topic", "t", "--max-messages", "10"];
-    let (status, _, said) = tool(&node, "kafka-verifiable-producer", &sent);
+    let (status, _, stderr) = tool(&node, "kafka-verifiable-producer", &sent);
     assert_eq!(
         status, 0,
-        "a node keeps serving if its log output is not read: {said}"
+        "a node keeps serving if its log output is not read: {stderr}"
     );
     let log = home.partition_file("t", ".log").display().to_string();
     let at = ["--bootstrap-server", &node.address];
@@ -132,9 +132,9 @@ fn output_need_not_be_read_to_the_end() {
             command.args(line).stdin(Stdio::null()).stdout(unread());
             command
         };
-        let told = command().output().expect("the tool runs");
-        let told = String::from_utf8_lossy(&told.stderr).into_owned();
-        assert!(!told.contains("panicked"), "{line:?}: {told}");
+        let output = command().output().expect("the tool runs");
+        let output = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(!output.contains("panicked"), "{line:?}: {output}");
         let silent = command().stderr(unread()).status().expect("the tool runs");
         assert_ne!(silent.code(), Some(PANICKED), "{line:?}");
     }

@@ -168,7 +168,7 @@ fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
 }
 
 #[test]
-fn keys_say_which_protocols_ciphers_and_hosts_a_node_takes() {
+fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let authority = Authority::new();
     let (home, own) = home(&authority);

@@ -14,14 +14,14 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 fn create(node: &Node, topic: &str, partitions: &str) {
     let args = ["--create", "--topic", topic, "--partitions", partitions];
-    let (status, _, said) = tool(node, "kafka-topics", &args);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(node, "kafka-topics", &args);
+    assert_eq!(status, 0, "{stderr}");
 }
 
 fn send(node: &Node, topic: &str, count: &str) {
     let args = ["--topic", topic, "--max-messages", count];
-    let (status, _, said) = tool(node, "kafka-verifiable-producer", &args);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(node, "kafka-verifiable-producer", &args);
+    assert_eq!(status, 0, "{stderr}");
 }
 
 /// Starts a member of the group `both` that reads until it is stopped. Its fetch wait outlasts the test, and must not
@@ -99,10 +99,10 @@ fn committed(node: &Node, topic: &str, count: &str) -> (i32, String) {
         "--command-property",
         "group.protocol=consumer",
     ];
-    let (status, printed, said) = tool(node, "kafka-console-consumer", &args);
+    let (status, printed, stderr) = tool(node, "kafka-console-consumer", &args);
     assert!(
-        said.contains(&format!("a total of {count} messages")),
-        "{said}"
+        stderr.contains(&format!("a total of {count} messages")),
+        "{stderr}"
     );
     (status, printed)
 }
@@ -122,8 +122,8 @@ fn producers_measure_in_transactions_of_either_protocol() {
             "500",
         ];
         let args = [&args[..], &["--record-size", "10"], more].concat();
-        let (status, printed, said) = tool(&node, "kafka-producer-perf-test", &args);
-        assert_eq!(status, 0, "{said}");
+        let (status, printed, stderr) = tool(&node, "kafka-producer-perf-test", &args);
+        assert_eq!(status, 0, "{stderr}");
         assert!(printed.contains("100 records sent"), "{printed}");
     };
     sending(&[
@@ -133,8 +133,8 @@ fn producers_measure_in_transactions_of_either_protocol() {
         "20",
     ]);
     let first = ["downgrade", "--feature", "transaction.version=1"];
-    let (status, _, said) = tool(&node, "kafka-features", &first);
-    assert_eq!(status, 0, "{said}");
+    let (status, _, stderr) = tool(&node, "kafka-features", &first);
+    assert_eq!(status, 0, "{stderr}");
     sending(&["--transaction-duration-ms", "20"]);
     sending(&["--command-property", "transactional.id=first"]);
     assert_eq!(committed(&node, "ledger", "300").1.lines().count(), 300);
@@ -143,7 +143,7 @@ fn producers_measure_in_transactions_of_either_protocol() {
 }
 
 #[test]
-fn a_group_with_members_is_not_deleted_and_the_status_says_so() {
+fn deleting_a_non_empty_group_exits_with_1() {
     let home = Home::new();
     let node = home.start();
     create(&node, "read", "1");
@@ -155,12 +155,12 @@ fn a_group_with_members_is_not_deleted_and_the_status_says_so() {
     );
     member.wait_for("\"success\":true", LIMIT);
     let delete = ["--delete", "--group", "live"];
-    let (status, said, _) = tool(&node, "kafka-consumer-groups", &delete);
-    assert_eq!(status, 1, "{said}");
-    assert!(said.contains("GroupNotEmptyException"), "{said}");
+    let (status, stdout, _) = tool(&node, "kafka-consumer-groups", &delete);
+    assert_eq!(status, 1, "{stdout}");
+    assert!(stdout.contains("GroupNotEmptyException"), "{stdout}");
     let delete = ["--delete-offsets", "--group", "live", "--topic", "read"];
-    let (status, said, _) = tool(&node, "kafka-consumer-groups", &delete);
-    assert_eq!(status, 1, "{said}");
+    let (status, stdout, _) = tool(&node, "kafka-consumer-groups", &delete);
+    assert_eq!(status, 1, "{stdout}");
     member.kill();
 }
 

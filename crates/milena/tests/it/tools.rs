@@ -85,14 +85,14 @@ fn configs_are_altered_and_described() {
     let node = home.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
     for (line, status, stdout) in CONFIGS {
-        let (ended, printed, said) = configs(&node, line);
+        let (ended, printed, stderr) = configs(&node, line);
         assert_eq!(
             (ended, printed.as_str()),
             (*status, *stdout),
-            "{line}: {said}"
+            "{line}: {stderr}"
         );
-        assert_eq!(said.is_empty(), *status == 0, "{line}: {said}");
-        assert!(!said.contains("secret"), "{said}");
+        assert_eq!(stderr.is_empty(), *status == 0, "{line}: {stderr}");
+        assert!(!stderr.contains("secret"), "{stderr}");
     }
     let (status, listed, _) = tool(&node, "kafka-client-metrics", &["--list"]);
     assert_eq!((status, listed.as_str()), (0, "m\n"));
@@ -104,38 +104,38 @@ fn configs_are_altered_and_described() {
 fn log_levels_are_set_while_the_node_runs() {
     let home = Home::new();
     let node = home.start();
-    let (status, printed, said) = configs(&node, "--describe --broker-logger 1");
-    assert_eq!(status, 0, "{said}");
+    let (status, printed, stderr) = configs(&node, "--describe --broker-logger 1");
+    assert_eq!(status, 0, "{stderr}");
     assert!(
         printed.contains("  milena_node=INFO sensitive=false synonyms={}\n"),
         "{printed}"
     );
     assert!(!home.log().contains("connection closed"));
-    let (status, printed, said) = configs(
+    let (status, printed, stderr) = configs(
         &node,
         "--alter --broker-logger 1 --add-config milena_node=DEBUG",
     );
     assert_eq!(
         (status, &printed[..]),
         (0, "Completed updating config for broker-logger 1.\n"),
-        "{said}"
+        "{stderr}"
     );
     home.wait_for_log("connection closed");
-    let (status, _, said) = configs(
+    let (status, _, stderr) = configs(
         &node,
         "--alter --broker-logger 1 --add-config milena_node=LOUD",
     );
     assert!(
-        status == 1 && said.contains("Valid log levels are DEBUG, ERROR"),
-        "{said}"
+        status == 1 && stderr.contains("Valid log levels are DEBUG, ERROR"),
+        "{stderr}"
     );
-    let (status, _, said) = configs(
+    let (status, _, stderr) = configs(
         &node,
         "--alter --broker-logger 1 --add-config kafka.server=INFO",
     );
     assert!(
-        status == 1 && said.contains("Invalid broker logger(s): kafka.server"),
-        "{said}"
+        status == 1 && stderr.contains("Invalid broker logger(s): kafka.server"),
+        "{stderr}"
     );
     let (status, ..) = configs(
         &node,
@@ -160,18 +160,18 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
     let mut node = home.start();
     // The startup message shows the advertised address.
     node.address = format!("127.0.0.1:{port}");
-    let (status, printed, said) = tool(
+    let (status, printed, stderr) = tool(
         &node,
         "kafka-consumer-groups",
         &["--list", "--timeout", "1500"],
     );
-    let told = format!(
+    let expected = format!(
         "broker 1 advertises the address {nowhere}, which cannot be reached from here (Connection refused (os error 111)): either the node is down, or its advertised.listeners must be set to a reachable address"
     );
     assert_eq!(status, 0, "as Kafka's tool");
     assert!(
-        printed.contains(&told) && said.contains(&told),
-        "{printed}{said}"
+        printed.contains(&expected) && stderr.contains(&expected),
+        "{printed}{stderr}"
     );
 }
 
@@ -184,19 +184,19 @@ fn the_cluster_tool_shows_versions_and_unregisters_controllers() {
         command.arg("kafka-cluster").args(args);
         command.args(["--bootstrap-server", &node.address]);
         let output = command.output().expect("the tool runs");
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8(said).expect("text");
-        (output.status.code(), said)
+        let text = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8(text).expect("text");
+        (output.status.code(), text)
     };
     let (status, versions) = cluster(&["api-versions"]);
     assert_eq!(status, Some(0), "{versions}");
     assert!(versions.starts_with(&format!("{} (id: 1 rack: null", node.address)));
     assert!(versions.contains("\tUnregisterController(94): 0 [usable: 0]"));
-    let (status, said) = cluster(&["unregister-controller", "--id", "77"]);
+    let (status, text) = cluster(&["unregister-controller", "--id", "77"]);
     assert_eq!(status, Some(1));
     assert!(
-        said.contains("ControllerIdNotRegisteredException"),
-        "{said}"
+        text.contains("ControllerIdNotRegisteredException"),
+        "{text}"
     );
 }
 
@@ -226,7 +226,7 @@ fn server_stop(home: &Home, pid: u32, args: &[&str]) -> Output {
 }
 
 #[test]
-fn the_stop_script_stops_what_it_is_told_to() {
+fn the_stop_script_stops_only_the_selected_node() {
     let home = Home::new();
     let mut node = home.start();
     let pid = node.pid();
@@ -275,8 +275,8 @@ fn measure_producers(node: &Node) {
         vec!["--command-property", "acks=1", "compression.type=lz4"],
     ] {
         let args: Vec<&str> = sending.iter().copied().chain(more).collect();
-        let (status, printed, said) = tool(node, "kafka-producer-perf-test", &args);
-        assert_eq!(status, 0, "{said}");
+        let (status, printed, stderr) = tool(node, "kafka-producer-perf-test", &args);
+        assert_eq!(status, 0, "{stderr}");
         let line = |begin: &str| printed.lines().rfind(|line| line.starts_with(begin));
         let last = line("3000 records sent, ").expect("a summary");
         assert!(last.ends_with("ms 99.9th."), "{last}");
@@ -300,12 +300,12 @@ fn performance_is_measured() {
     let topic = ["--create", "--topic", "perf", "--partitions", "2"];
     tool(&node, "kafka-topics", &topic);
     measure_producers(&node);
-    let (status, printed, said) = tool(
+    let (status, printed, stderr) = tool(
         &node,
         "kafka-verifiable-producer",
         &["--topic", "perf", "--max-messages", "5"],
     );
-    assert_eq!(status, 0, "{said}");
+    assert_eq!(status, 0, "{stderr}");
     assert_eq!(
         printed.matches("producer_send_success").count(),
         5,
@@ -322,8 +322,8 @@ fn performance_is_measured() {
         "--hide-header",
         "--print-metrics",
     ];
-    let (status, printed, said) = tool(&node, "kafka-consumer-perf-test", &reading);
-    assert_eq!(status, 0, "{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-consumer-perf-test", &reading);
+    assert_eq!(status, 0, "{stderr}");
     assert_eq!(printed.split(", ").nth(4), Some("6005"), "{printed}");
     let read = "consumer-fetch-manager-metrics:records-consumed-total:";
     let read = printed.lines().find(|line| line.starts_with(read));
@@ -332,9 +332,9 @@ fn performance_is_measured() {
         "{printed}"
     );
     let few = ["--topic", "perf", "--num-records", "1", "--hide-header"];
-    let (status, printed, said) = tool(&node, "kafka-consumer-perf-test", &few);
+    let (status, printed, stderr) = tool(&node, "kafka-consumer-perf-test", &few);
     let polled = printed.split(", ").nth(4);
-    assert_eq!((status, polled), (0, Some("500")), "a whole poll: {said}");
+    assert_eq!((status, polled), (0, Some("500")), "a whole poll: {stderr}");
     let both = [
         "--topic",
         "perf",
@@ -345,19 +345,19 @@ fn performance_is_measured() {
         "--record-size",
         "20",
     ];
-    let (status, printed, said) = tool(&node, "kafka-e2e-latency", &both);
-    assert_eq!(status, 0, "{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-e2e-latency", &both);
+    assert_eq!(status, 0, "{stderr}");
     assert!(printed.contains("Percentiles: 50th = "), "{printed}");
     println!("tools: 6005 records sent and read, 10 ways measured");
 }
 
 #[test]
-fn verifiable_clients_tell_each_step() {
+fn verifiable_clients_print_each_event() {
     let home = Home::new();
     let node = home.start();
     let sending = ["--topic", "told", "--max-messages", "500"];
-    let (status, printed, said) = tool(&node, "kafka-verifiable-producer", &sending);
-    assert_eq!(status, 0, "{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &sending);
+    assert_eq!(status, 0, "{stderr}");
     assert_eq!(printed.matches("producer_send_success").count(), 500);
     let reading = [
         "--topic",
@@ -367,8 +367,8 @@ fn verifiable_clients_tell_each_step() {
         "--max-messages",
         "500",
     ];
-    let (status, printed, said) = tool(&node, "kafka-verifiable-consumer", &reading);
-    assert_eq!(status, 0, "{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-consumer", &reading);
+    assert_eq!(status, 0, "{stderr}");
     let lines = [
         "startup_complete",
         "partitions_assigned",
@@ -400,13 +400,13 @@ fn a_missing_topic_is_made_to_measure_and_no_offset_is_invented() {
         "1",
     ];
     let args = [&args[..], &["--record-size", "9"]].concat();
-    let (status, printed, said) = tool(&node, "kafka-e2e-latency", &args);
-    assert_eq!(status, 0, "{said}");
-    let told = "Topic \"new\" does not exist. Will create topic with 1 partition(s) and replication factor = 1\n";
-    assert!(printed.starts_with(told), "{printed}");
+    let (status, printed, stderr) = tool(&node, "kafka-e2e-latency", &args);
+    assert_eq!(status, 0, "{stderr}");
+    let expected = "Topic \"new\" does not exist. Will create topic with 1 partition(s) and replication factor = 1\n";
+    assert!(printed.starts_with(expected), "{printed}");
     // The producer was given no source of records.
     let args = ["--topic", "new", "--max-messages", "3", "--acks", "0"];
-    let (status, printed, said) = tool(&node, "kafka-verifiable-producer", &args);
-    assert_eq!(status, 0, "{said}");
+    let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &args);
+    assert_eq!(status, 0, "{stderr}");
     assert_eq!(printed.matches("\"offset\":-1,").count(), 3, "{printed}");
 }

@@ -41,7 +41,7 @@ fn send(wire: &mut Wire, topic: &str) {
 
 /// By default these files are written every minute, and the high watermarks every five seconds.
 #[test]
-fn starts_and_high_watermarks_are_noted_as_often_as_told() {
+fn checkpoints_are_written_at_the_configured_intervals() {
     let home = Home::new()
         .with("log.flush.offset.checkpoint.interval.ms", "50")
         .with("log.flush.start.offset.checkpoint.interval.ms", "50")

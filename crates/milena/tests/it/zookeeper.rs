@@ -162,10 +162,10 @@ fn a_zookeeper_is_a_phone_book() {
     };
     other.call(session, &request).expect("it is made");
     drop(other);
-    let is_said = |home: &Home| home.log().contains("not read: strange.");
+    let is_logged = |home: &Home| home.log().contains("not read: strange.");
     until("the stranger is removed and named", || {
         let is_gone = listed(&tree, strange).is_none();
-        (is_gone && homes.iter().any(is_said)).then_some(())
+        (is_gone && homes.iter().any(is_logged)).then_some(())
     });
     drop(zookeeper);
     assert_eq!(create(&second.address, "unseen"), 0);
@@ -340,10 +340,10 @@ fn the_zookeeper_flag_gets_a_hint_to_use_bootstrap_server() {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
     let tool = tool.args(["kafka-topics", "--list", "--zookeeper", "localhost:2181"]);
     let output = tool.output().expect("it runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    let first = said.lines().next().unwrap_or_default();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    let first = stderr.lines().next().unwrap_or_default();
     assert!(!output.status.success());
-    assert!(first.contains("--bootstrap-server"), "{said}");
+    assert!(first.contains("--bootstrap-server"), "{stderr}");
 }
 
 /// ZooKeeper lost its tree and another cluster was founded in it, so one of the two must stop.

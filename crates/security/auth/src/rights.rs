@@ -95,7 +95,7 @@ pub trait Authorizer: fmt::Debug + Send + Sync {
     }
 
     /// Writes the decision about a request that named a resource to the audit log.
-    fn tell(&self, _request: &AccessRequest<'_>, _allowed: bool) {}
+    fn audit(&self, _request: &AccessRequest<'_>, _allowed: bool) {}
 }
 
 /// A principal's request for an operation on a resource.

@@ -281,7 +281,7 @@ impl Session {
             let (logins, mechanism) = (&login.logins, &state.mechanism);
             logins
                 .failures
-                .say(state.peer, &logins.listener, mechanism, reason, now.mono);
+                .log(state.peer, &logins.listener, mechanism, reason, now.mono);
         }
         let done = match step {
             Ok(Step::Send(response) | Step::Refusing(response, _)) => {
@@ -316,7 +316,7 @@ impl Session {
         if !again || **before == *principal {
             return Ok(());
         }
-        Err(Failure::told(format!(
+        Err(Failure::with_message(format!(
             "Cannot change principals during re-authentication from {}.{}: {}.{}",
             before.kind(),
             before.name(),
@@ -363,7 +363,7 @@ impl Login {
         let logins = &self.logins;
         logins
             .failures
-            .say(state.peer, &logins.listener, &state.mechanism, &reason, now);
+            .log(state.peer, &logins.listener, &state.mechanism, &reason, now);
         false
     }
 
@@ -382,7 +382,7 @@ impl Login {
             );
             logins
                 .failures
-                .say(state.peer, &logins.listener, mechanism, reason, now);
+                .log(state.peer, &logins.listener, mechanism, reason, now);
             return Handshake::Unsupported;
         };
         let exchange = if again && state.mechanism != mechanism {
@@ -419,7 +419,7 @@ impl Login {
     /// Logs the reason, and returns the message for the client.
     fn refuse(&self, state: &State, again: bool, failure: Failure, now: Instant) -> String {
         let (logins, mechanism) = (&self.logins, &state.mechanism);
-        logins.failures.say(
+        logins.failures.log(
             state.peer,
             &logins.listener,
             mechanism,
@@ -431,7 +431,7 @@ impl Login {
         } else {
             "authentication"
         };
-        failure.told.unwrap_or_else(|| {
+        failure.client_message.unwrap_or_else(|| {
             format!("Authentication failed during {doing} due to invalid credentials with SASL mechanism {mechanism}")
         })
     }
@@ -453,7 +453,7 @@ struct OtherMechanism {
 impl Exchange for OtherMechanism {
     fn step(&mut self, _: &[u8], _: &Known<'_>) -> Result<Step, Failure> {
         let OtherMechanism { requested, before } = self;
-        Err(Failure::told(format!(
+        Err(Failure::with_message(format!(
             "SASL mechanism '{requested}' requested by client is not supported for re-authentication of mechanism '{before}'"
         )))
     }

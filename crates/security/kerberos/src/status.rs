@@ -62,13 +62,13 @@ pub fn check(library: &Functions, (major, minor): (u32, u32)) -> Result<(), Kerb
 }
 
 fn text(library: &Functions, code: u32, kind: i32) -> Option<String> {
-    let (mut minor, mut more, mut said) = (0, 0, OwnedBuffer::none());
+    let (mut minor, mut more, mut message) = (0, 0, OwnedBuffer::none());
     // SAFETY: all pointers are valid for the duration of the call.
     let major = unsafe {
-        (library.gss_display_status)(&mut minor, code, kind, &KERBEROS, &mut more, &mut said.0)
+        (library.gss_display_status)(&mut minor, code, kind, &KERBEROS, &mut more, &mut message.0)
     };
-    let said = said.text(library);
-    (major == ESTABLISHED && !said.is_empty()).then_some(said)
+    let message = message.text(library);
+    (major == ESTABLISHED && !message.is_empty()).then_some(message)
 }
 
 /// Adds advice to the library's most common error messages.

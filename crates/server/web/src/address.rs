@@ -73,13 +73,13 @@ mod tests {
 
     #[test]
     fn addresses_are_read() {
-        for (text, said) in [
+        for (text, expected) in [
             ("localhost:9404", "http://localhost:9404"),
             (":9080", "http://:9080"),
             ("https://0.0.0.0:9080/", "https://0.0.0.0:9080"),
             ("HTTP://[::1]:1", "http://[::1]:1"),
         ] {
-            assert_eq!(text.parse::<Address>().unwrap().to_string(), said);
+            assert_eq!(text.parse::<Address>().unwrap().to_string(), expected);
         }
         for wrong in ["", "9404", "a:b", "a:70000", "ftp://a:1", "::1:80", "u@h:1"] {
             assert!(wrong.parse::<Address>().is_err(), "{wrong}");

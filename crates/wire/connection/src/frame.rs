@@ -98,7 +98,7 @@ impl Frame {
             parts.push(Part::Bytes(bytes));
         }
         Frame {
-            response_errors: Some((api, encoded.told)),
+            response_errors: Some((api, encoded.error_counts)),
             ..Frame::of(parts)
         }
     }

@@ -85,7 +85,7 @@ impl ErrorCounts {
 pub struct Encoded {
     pub bytes: Bytes,
     pub holes: Vec<Hole>,
-    pub told: ErrorCounts,
+    pub error_counts: ErrorCounts,
 }
 
 impl Encoded {
@@ -105,7 +105,7 @@ impl Encoded {
 pub struct Writer {
     buffer: Vec<u8>,
     holes: Vec<Hole>,
-    told: ErrorCounts,
+    error_counts: ErrorCounts,
 }
 
 /// The tagged fields of one structure while they are written.
@@ -145,7 +145,7 @@ impl Writer {
         Encoded {
             bytes: Bytes::from(self.buffer),
             holes: self.holes,
-            told: self.told,
+            error_counts: self.error_counts,
         }
     }
 
@@ -175,7 +175,7 @@ impl Writer {
     }
 
     pub fn error_code(&mut self, code: i16) {
-        self.told.add(code);
+        self.error_counts.add(code);
         self.i16(code);
     }
 

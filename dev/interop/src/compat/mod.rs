@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_says_what_the_code_says() {
+    fn the_report_is_up_to_date() {
         let file = files::read(FILE).unwrap();
         let generated = generate().unwrap();
         let mut lines = file.lines().zip(generated.lines());
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_api_is_said() {
+    fn a_missing_api_is_reported() {
         assert_eq!(here(None, true), "no");
         assert_eq!(here(None, false), "–");
         assert_eq!(here(Some(&(0, 3)), true), "0–3");

@@ -58,7 +58,7 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
             .and_then(|()| make_topics(&place.bootstrap()))
             .and_then(|()| visit("many"));
     }
-    visited.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
+    visited.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     compare_figures(&pictures, with_many_topics)?;
     println!("  pictures are in {}", pictures.display());

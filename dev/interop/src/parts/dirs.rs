@@ -50,7 +50,7 @@ const OF_OLDER_RELEASE: &[(Maker, End)] = &[(Kafka, Clean), (Milena, Killed), (K
 pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     for (quorum, lives) in STORIES {
-        tell(&Place::new(*quorum)?, lives, &mut tools)?;
+        run_scenario(&Place::new(*quorum)?, lives, &mut tools)?;
     }
     println!("  {} tools ran", tools.invocations);
     Ok(())
@@ -61,20 +61,20 @@ pub fn run_older() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     for release in ["3.6.2", "3.7.2", "3.9.2"] {
         let place = Place::of_release(release, Quorum::StaticVoters)?;
-        tell(&place, OF_OLDER_RELEASE, &mut tools)?;
+        run_scenario(&place, OF_OLDER_RELEASE, &mut tools)?;
     }
     Ok(())
 }
 
-fn tell(place: &Place, lives: &[(Maker, End)], tools: &mut ToolHost) -> Result<(), String> {
+fn run_scenario(place: &Place, lives: &[(Maker, End)], tools: &mut ToolHost) -> Result<(), String> {
     let (quorum, release) = (place.quorum, place.release);
     let (first, _) = lives[0];
     println!("  {quorum:?}, formatted by {first:?}; Apache Kafka {release}");
     place.format(first)?;
     let mut story = Story::new(place, tools);
     for (maker, end) in lives {
-        let told = story.live(*maker, *end);
-        told.map_err(|reason| {
+        let result = story.live(*maker, *end);
+        result.map_err(|reason| {
             format!(
                 "{quorum:?} beside {release}, life {} ({maker:?}): {reason}",
                 story.life

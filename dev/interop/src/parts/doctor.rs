@@ -79,28 +79,28 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
 
 fn troubles(cluster: &mut Cluster) -> Result<(), String> {
     let server = cluster.broker(KAFKA);
-    let says = |cluster: &Cluster, text: &str| {
+    let expect_finding = |cluster: &Cluster, text: &str| {
         cluster.until(&format!("the doctor says {text:?}"), || {
-            let said = doctor(&server)?;
-            if said.contains(text) {
-                Ok(Some(said))
+            let output = doctor(&server)?;
+            if output.contains(text) {
+                Ok(Some(output))
             } else {
-                Err(said)
+                Err(output)
             }
         })
     };
-    let said = says(cluster, "checked 2 brokers")?;
+    let output = expect_finding(cluster, "checked 2 brokers")?;
     // Ignore the disk usage of the test machine.
-    let problem = said
+    let problem = output
         .lines()
         .find(|line| line.starts_with("PROBLEM") && !line.contains(" left "));
     if let Some(problem) = problem {
         return Err(format!("a cluster that is well: {problem}"));
     }
-    says(cluster, "The cluster has 1 controller")?;
+    expect_finding(cluster, "The cluster has 1 controller")?;
     cluster.end(MILENA, End::Killed)?;
-    says(cluster, "Broker 2 is fenced")?;
-    says(cluster, "1 partition (ring-0) has only one in-sync replica")?;
+    expect_finding(cluster, "Broker 2 is fenced")?;
+    expect_finding(cluster, "1 partition (ring-0) has only one in-sync replica")?;
     println!(
         "  the doctor finds a lone controller, a broker that is gone, and what that leaves behind"
     );

@@ -26,10 +26,10 @@ pub fn run() -> Result<(), String> {
         .queues()
         .and_then(|()| examples.request_and_reply())
         .and_then(|()| examples.fire_and_forget());
-    let said = examples.server.as_ref().map(Server::said);
+    let broker_log = examples.server.as_ref().map(Server::log_tail);
     checked.map_err(|reason| {
-        let said = said.unwrap_or_default();
-        format!("{reason}\n-- the broker said:\n{said}")
+        let broker_log = broker_log.unwrap_or_default();
+        format!("{reason}\n-- the broker said:\n{broker_log}")
     })
 }
 
@@ -70,23 +70,23 @@ impl Examples {
         self.with(command, program, words)
     }
 
-    fn says(&self, program: &str, words: &[&str], expected: &str) -> Result<(), String> {
+    fn expect_output(&self, program: &str, words: &[&str], expected: &str) -> Result<(), String> {
         let output = self.command(program, words).output();
-        let said = text(output.map_err(|e| e.to_string())?);
-        if said.contains(expected) {
+        let printed = text(output.map_err(|e| e.to_string())?);
+        if printed.contains(expected) {
             Ok(())
         } else {
             Err(format!(
-                "{program} {words:?} does not say {expected:?} but:\n{said}"
+                "{program} {words:?} does not say {expected:?} but:\n{printed}"
             ))
         }
     }
 
     /// Share groups, from Python and from Java.
     fn queues(&self) -> Result<(), String> {
-        self.says("work_queue.py", &[], "20 jobs, 20 of them different")?;
-        self.says("retry.py", &[], "bad: done, delivery 4")?;
-        self.says("dead_letters.py", &[], "back to orders")?;
+        self.expect_output("work_queue.py", &[], "20 jobs, 20 of them different")?;
+        self.expect_output("retry.py", &[], "bad: done, delivery 4")?;
+        self.expect_output("dead_letters.py", &[], "back to orders")?;
         let jars = java::classpath(java::KAFKA)?;
         let source = java::root().join("examples/Queues.java");
         let patterns = [
@@ -99,10 +99,10 @@ impl Examples {
             let mut command = Command::new("timeout");
             command.args(["--kill-after=5", "120", "java", "-cp", &jars]);
             command.arg(&source).args([name, &self.place.bootstrap()]);
-            let said = text(command.output().map_err(|e| e.to_string())?);
-            if !said.contains(expected) {
+            let output = text(command.output().map_err(|e| e.to_string())?);
+            if !output.contains(expected) {
                 return Err(format!(
-                    "Queues.java {name} does not say {expected:?}:\n{said}"
+                    "Queues.java {name} does not say {expected:?}:\n{output}"
                 ));
             }
         }
@@ -112,13 +112,13 @@ impl Examples {
 
     fn request_and_reply(&self) -> Result<(), String> {
         let program = "request_reply.py";
-        self.says(
+        self.expect_output(
             program,
             &[],
             "100: granted\n2000: refused\noops: not a number: oops",
         )?;
         let nobody = ["--timeout", "2", "ask", "100"];
-        self.says(program, &nobody, "100: no answer within 2 s")?;
+        self.expect_output(program, &nobody, "100: no answer within 2 s")?;
         let mut servers = Vec::new();
         for index in 0..2 {
             servers.push(Background::start(
@@ -127,7 +127,7 @@ impl Examples {
             )?);
         }
         for server in &servers {
-            server.says("serving")?;
+            server.expect_output("serving")?;
         }
         let numbers: Vec<String> = (980..1020).map(|n| n.to_string()).collect();
         let mut words = vec!["--timeout", "30", "ask"];
@@ -135,10 +135,10 @@ impl Examples {
         let granted = |n: &i32| if *n < 1000 { "granted" } else { "refused" };
         let lines = (980..1020).map(|n| format!("{n}: {}\n", granted(&n)));
         let expected: String = lines.collect();
-        self.says(program, &words, &expected)?;
+        self.expect_output(program, &words, &expected)?;
         // After the session timeout, the other server handles the requests of the killed one.
         drop(servers.pop());
-        self.says(program, &words, &expected)?;
+        self.expect_output(program, &words, &expected)?;
         println!(
             "  request_reply.py: 84 requests, 3 servers, 1 killed; 83 answers and 1 timeout as said"
         );
@@ -148,10 +148,10 @@ impl Examples {
     fn fire_and_forget(&mut self) -> Result<(), String> {
         let program = "fire_and_forget.py";
         self.create("measurements", &[])?;
-        let all_told = "done=10000 refused=0 unsent=0";
-        self.says(program, &["send", "10000"], all_told)?;
+        let all_sent = "done=10000 refused=0 unsent=0";
+        self.expect_output(program, &["send", "10000"], all_sent)?;
         let all_there = "there=10000 missing=0 repeated=0";
-        self.says(program, &["count", "10000"], all_there)?;
+        self.expect_output(program, &["count", "10000"], all_there)?;
         // Rejected records are lost, and only a producer that requests acknowledgements sees the error.
         self.create("small", &["--config", "max.message.bytes=100"])?;
         let sent = |acks| {
@@ -159,10 +159,10 @@ impl Examples {
                 "--topic", "small", "--bytes", "1000", "--acks", acks, "send", "20",
             ]
         };
-        self.says(program, &sent("0"), "done=20 refused=0 unsent=0")?;
-        self.says(program, &sent("all"), "done=0 refused=20 unsent=0")?;
+        self.expect_output(program, &sent("0"), "done=20 refused=0 unsent=0")?;
+        self.expect_output(program, &sent("all"), "done=0 refused=20 unsent=0")?;
         let none = "there=0 missing=20 repeated=0";
-        self.says(program, &["--topic", "small", "count", "20"], none)?;
+        self.expect_output(program, &["--topic", "small", "count", "20"], none)?;
         let lost = self.killed("0")?;
         let kept = self.killed("all")?;
         if lost == 0 || kept != 0 {
@@ -191,8 +191,8 @@ impl Examples {
             "send",
             "3000",
         ];
-        let said = self.place.root.path().join(format!("send-{acks}"));
-        let sender = Background::start(self.background("fire_and_forget.py", &words), &said)?;
+        let output_path = self.place.root.path().join(format!("send-{acks}"));
+        let sender = Background::start(self.background("fire_and_forget.py", &words), &output_path)?;
         let log = format!("{topic}-0/00000000000000000000.log");
         let log = self.place.data().join(log);
         until("the first records", || {
@@ -205,15 +205,15 @@ impl Examples {
         std::thread::sleep(Duration::from_millis(500));
         server.end(End::Killed)?;
         self.server = Some(start(&self.place)?);
-        sender.says("done=3000 refused=0 unsent=0")?;
+        sender.expect_output("done=3000 refused=0 unsent=0")?;
         let count = ["--topic", &topic, "count", "3000"];
         let output = self.command("fire_and_forget.py", &count).output();
-        let said = text(output.map_err(|e| e.to_string())?);
-        let missing = said
+        let output_path = text(output.map_err(|e| e.to_string())?);
+        let missing = output_path
             .split(' ')
             .find_map(|word| word.strip_prefix("missing="));
         let missing = missing.and_then(|number| number.parse().ok());
-        missing.ok_or_else(|| format!("count says {said}"))
+        missing.ok_or_else(|| format!("count says {output_path}"))
     }
 
     fn create(&self, topic: &str, more: &[&str]) -> Result<(), String> {
@@ -252,23 +252,23 @@ fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
 /// A background process that is killed on drop.
 struct Background {
     child: Child,
-    said: PathBuf,
+    output_path: PathBuf,
 }
 
 impl Background {
-    fn start(mut command: Command, said: &Path) -> Result<Background, String> {
-        let out = File::create(said).map_err(|e| e.to_string())?;
+    fn start(mut command: Command, output_path: &Path) -> Result<Background, String> {
+        let out = File::create(output_path).map_err(|e| e.to_string())?;
         let err = out.try_clone().map_err(|e| e.to_string())?;
         let child = command.stdin(Stdio::null()).stdout(out).stderr(err).spawn();
         Ok(Background {
             child: child.map_err(|e| format!("{command:?}: {e}"))?,
-            said: said.to_owned(),
+            output_path: output_path.to_owned(),
         })
     }
 
-    fn says(&self, expected: &str) -> Result<(), String> {
-        let said = || fs::read_to_string(&self.said).unwrap_or_default();
-        until(expected, || said().contains(expected)).map_err(|reason| format!("{reason}:\n{}", said()))
+    fn expect_output(&self, expected: &str) -> Result<(), String> {
+        let printed = || fs::read_to_string(&self.output_path).unwrap_or_default();
+        until(expected, || printed().contains(expected)).map_err(|reason| format!("{reason}:\n{}", printed()))
     }
 }
 

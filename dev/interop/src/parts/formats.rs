@@ -81,7 +81,7 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
     if writer.map_err(|e| e.to_string())?.success() {
         broker.end(End::Clean)?;
     } else {
-        return Err(format!("nothing written: {}", broker.said()));
+        return Err(format!("nothing written: {}", broker.log_tail()));
     }
     Ok(data)
 }
@@ -184,8 +184,8 @@ fn assign(cluster: &Cluster, replicas: &str) -> Result<(), String> {
     })?;
     let all = [&words[..], &["--verify"]].concat();
     cluster.until("the reassignment is over", || {
-        let said = tool("kafka-reassign-partitions", &all)?;
-        let over = !said.contains("in progress") && !said.contains("failed");
+        let output = tool("kafka-reassign-partitions", &all)?;
+        let over = !output.contains("in progress") && !output.contains("failed");
         Ok(over.then_some(()))
     })
 }

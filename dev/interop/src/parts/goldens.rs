@@ -109,7 +109,7 @@ fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], String> 
     for case in cases {
         for (world, outputs) in worlds.iter_mut().zip(&mut outputs) {
             let output = world.play(case, host.as_mut())?;
-            if case.prefix == SETUP && output.as_ref().is_some_and(|said| said.status != 0) {
+            if case.prefix == SETUP && output.as_ref().is_some_and(|output| output.status != 0) {
                 return Err(format!("{}: {}: {output:?}", world.name(), case.command));
             }
             outputs.push(output);

@@ -226,12 +226,12 @@ pub fn run() -> Result<(), String> {
     let root = make_root(home.path())?;
     for (image, start, variables) in SETS {
         forget_data(&root)?;
-        let said = contain(&root, start, USE, variables)?;
+        let output = contain(&root, start, USE, variables)?;
         let made =
-            !variables.iter().any(|v| v.contains("CREATE_TOPICS")) || said.contains("\nmade\n");
-        let is_good = ["it-works\n", "used: 0\n", "ended: 0\n"].map(|text| said.contains(text));
+            !variables.iter().any(|v| v.contains("CREATE_TOPICS")) || output.contains("\nmade\n");
+        let is_good = ["it-works\n", "used: 0\n", "ended: 0\n"].map(|text| output.contains(text));
         if is_good != [true; 3] || !made {
-            return Err(format!("{image}: {said}"));
+            return Err(format!("{image}: {output}"));
         }
         println!("  {image}: its variables start a node, and its names are there");
     }
@@ -242,14 +242,14 @@ pub fn run() -> Result<(), String> {
             .current_dir(&root)
             .status();
         prepared.map_err(|error| format!("{shows}: {error}"))?;
-        let said = contain(
+        let output = contain(
             &root,
             "milena container",
             &format!("set -ex\n{script}"),
             variables,
         )?;
-        if !said.contains("used: 0\n") {
-            return Err(format!("{shows}: {said}"));
+        if !output.contains("used: 0\n") {
+            return Err(format!("{shows}: {output}"));
         }
         println!("  {shows}");
     }
@@ -276,9 +276,9 @@ fn time_first_record(root: &Path) -> Result<(), String> {
     forget_data(root)?;
     let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
     fs::write(root.join("timed-start"), TIMED_START).map_err(|error| error.to_string())?;
-    let said = contain(root, "bash /timed-start", FIRST_RECORD, SETS[0].2)?;
-    let took = said.lines().find_map(|line| line.strip_prefix("took: "));
-    let took = took.ok_or_else(|| format!("no first record: {said}"))?;
+    let output = contain(root, "bash /timed-start", FIRST_RECORD, SETS[0].2)?;
+    let took = output.lines().find_map(|line| line.strip_prefix("took: "));
+    let took = took.ok_or_else(|| format!("no first record: {output}"))?;
     println!("  from the entry point on an empty volume to the first record that is read: {took}");
     Ok(())
 }

@@ -60,11 +60,11 @@ pub fn script(arguments: &[&str]) -> Result<String, String> {
         .stderr(Stdio::inherit())
         .output()
         .map_err(|e| format!("{}: {e}", script.display()))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
-        Ok(said)
+        Ok(stdout)
     } else {
-        Err(format!("apache-kafka {}: {said}", arguments.join(" ")))
+        Err(format!("apache-kafka {}: {stdout}", arguments.join(" ")))
     }
 }
 

@@ -61,15 +61,15 @@ pub fn run() -> Result<(), String> {
         .env("KAFKA_ROOT", place.root.path())
         .output()
         .map_err(|e| e.to_string())?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
-        let broker = server.said();
-        return Err(format!("{said}\n-- the broker said:\n{broker}"));
+        let broker = server.log_tail();
+        return Err(format!("{stdout}\n-- the broker said:\n{broker}"));
     }
     server.end(End::Clean)?;
     println!(
         "  kafka-python {VERSION}: {}",
-        said.lines().last().unwrap_or_default()
+        stdout.lines().last().unwrap_or_default()
     );
     Ok(())
 }

@@ -29,7 +29,7 @@ pub fn run() -> Result<(), String> {
         runs: 0,
     };
     let checked = kcat.check();
-    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
+    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     println!("  {version}: {} runs as expected", kcat.runs);
     Ok(())
@@ -44,7 +44,7 @@ impl Kcat {
     fn check(&mut self) -> Result<(), String> {
         let lines: Vec<String> = (1..=LINES).map(|n| n.to_string()).collect();
         let typed = lines.join("\n") + "\n";
-        self.says("brokers:", &["-L"], "")?;
+        self.expect_output("brokers:", &["-L"], "")?;
         for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
             let topic = format!("codec-{codec}");
             self.run(&["-P", "-t", &topic, "-p", "0", "-z", codec], &typed)?;
@@ -80,15 +80,15 @@ impl Kcat {
             "-o",
         ];
         let from = |at: &'static str| [&format[..], &[at]].concat();
-        self.says(
+        self.expect_output(
             "k1 v1 a=1,b=2 0 0\nk2 v2 a=1,b=2 0 1\n",
             &from("beginning"),
             "",
         )?;
-        self.says("k2 v2 a=1,b=2 0 1\n", &from("-1"), "")?;
-        self.says("k2 v2 a=1,b=2 0 1\n", &from("1"), "")?;
+        self.expect_output("k2 v2 a=1,b=2 0 1\n", &from("-1"), "")?;
+        self.expect_output("k2 v2 a=1,b=2 0 1\n", &from("1"), "")?;
         for (at, offset) in [("-1", "2"), ("-2", "0"), ("1", "0")] {
-            self.says(
+            self.expect_output(
                 &format!("offset {offset}"),
                 &["-Q", "-t", &format!("keys:0:{at}")],
                 "",
@@ -139,13 +139,13 @@ impl Kcat {
         }
     }
 
-    fn says(&mut self, expected: &str, words: &[&str], typed: &str) -> Result<(), String> {
-        let said = self.run(words, typed)?;
-        if said.contains(expected) {
+    fn expect_output(&mut self, expected: &str, words: &[&str], typed: &str) -> Result<(), String> {
+        let output = self.run(words, typed)?;
+        if output.contains(expected) {
             Ok(())
         } else {
             Err(format!(
-                "kcat {words:?} does not say {expected:?} but:\n{said}"
+                "kcat {words:?} does not say {expected:?} but:\n{output}"
             ))
         }
     }

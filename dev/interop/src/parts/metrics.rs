@@ -178,7 +178,7 @@ fn page_of(maker: Maker) -> Result<Page, String> {
     }
     let server = Server::spawn(maker, started, place.port, &log)?;
     let page = load(&place.bootstrap()).and_then(|()| read(port));
-    let page = page.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
+    let page = page.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(page)
 }

@@ -32,7 +32,7 @@ pub fn run() -> Result<(), String> {
     mirror.arg(new.mirrored_with(&old)?);
     let mirror = Server::launch(Maker::Kafka, mirror, &log)?;
     let moved = moved(&old, new, orders, &returns);
-    let new = moved.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.said()))?;
+    let new = moved.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.log_tail()))?;
     mirror.end(End::Clean)?;
     old.server.end(End::Clean)?;
     new.server.end(End::Clean)
@@ -184,8 +184,8 @@ impl Node {
         ]);
         words.extend(["--max-messages", &count]);
         words.extend(more);
-        let said = tool("kafka-console-consumer", &words)?;
-        Ok(said.lines().map(str::to_owned).collect())
+        let output = tool("kafka-console-consumer", &words)?;
+        Ok(output.lines().map(str::to_owned).collect())
     }
 
     /// Waits until a topic has `count` lines, and checks for extra ones.
@@ -215,8 +215,8 @@ impl Node {
         let end = Instant::now() + LIMIT;
         loop {
             // This fails until the group has been mirrored.
-            let said = tool("kafka-consumer-groups", &words).unwrap_or_default();
-            let rows = said
+            let output = tool("kafka-consumer-groups", &words).unwrap_or_default();
+            let rows = output
                 .lines()
                 .map(|row| row.split_whitespace().collect::<Vec<_>>());
             let offset = rows
@@ -225,7 +225,7 @@ impl Node {
             match offset {
                 Some(offset) if (1..=READ as i64).contains(&offset) => return Ok(offset),
                 _ if Instant::now() > end => {
-                    return Err(format!("{group} is not at its place: {said}"));
+                    return Err(format!("{group} is not at its place: {output}"));
                 }
                 _ => std::thread::sleep(PAUSE),
             }

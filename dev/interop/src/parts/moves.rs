@@ -10,7 +10,7 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use super::java;
-use super::quorum::cluster::{Cluster, Roles, Voters, said, tool};
+use super::quorum::cluster::{Cluster, Roles, Voters, tool_output, tool};
 use super::server::{End, Maker, milena};
 use super::tool_host::ToolHost;
 
@@ -99,7 +99,7 @@ fn fill(cluster: &Cluster) -> Result<(), String> {
         "--throughput",
         "-1",
     ];
-    let written = said("kafka-producer-perf-test", &words, "")?;
+    let written = tool_output("kafka-producer-perf-test", &words, "")?;
     let words = ["--bootstrap-server", &to, "--topic", TOPIC];
     let ends = tool("kafka-get-offsets", &words)?;
     let ends = ends.lines().filter_map(|line| line.rsplit(':').next());
@@ -198,19 +198,19 @@ fn reassign(
             what,
         ];
         match &mut by {
-            Some(kafkas) => kafkas.ok(name, &words, "").map(|said| said.out),
+            Some(kafkas) => kafkas.ok(name, &words, "").map(|output| output.out),
             None => tool(name, &words),
         }
     };
     run("--execute")?;
     cluster.until("every replica is in its directory", || {
-        let said = run("--verify")?;
+        let output = run("--verify")?;
         let here = places(&described(cluster)?)?;
-        let done = said.matches("completed successfully").count() == target.len();
+        let done = output.matches("completed successfully").count() == target.len();
         if done && here == *target {
             Ok(Some(()))
         } else {
-            Err(format!("{said}\n{here:?}"))
+            Err(format!("{output}\n{here:?}"))
         }
     })
 }
@@ -294,20 +294,20 @@ fn all_is_there(cluster: &Cluster, acked: &[u64]) -> Result<(), String> {
 /// Writes increasing numbers until it is stopped.
 struct Writer {
     child: Child,
-    told: PathBuf,
+    output_path: PathBuf,
 }
 
 impl Writer {
     fn start(cluster: &Cluster) -> Result<Writer, String> {
-        let told = cluster.properties(1).with_file_name("written");
-        let out = File::create(&told).map_err(|e| e.to_string())?;
+        let output_path = cluster.properties(1).with_file_name("written");
+        let out = File::create(&output_path).map_err(|e| e.to_string())?;
         let mut command = Command::new(milena()?);
         command.args(["kafka-verifiable-producer", "--topic", TOPIC]);
         command.args(["--bootstrap-server", &cluster.broker(1)]);
         command.args(["--throughput", "500"]);
         let child = command.stdin(Stdio::null()).stdout(out).spawn();
         let child = child.map_err(|e| e.to_string())?;
-        Ok(Writer { child, told })
+        Ok(Writer { child, output_path })
     }
 
     /// Stops the writer and returns the acknowledged numbers, which must be all that were sent.
@@ -316,9 +316,9 @@ impl Writer {
         let sent = Command::new("kill").args(["-TERM", &pid]).status();
         sent.and_then(|_| self.child.wait())
             .map_err(|e| e.to_string())?;
-        let told = fs::read_to_string(&self.told).map_err(|e| e.to_string())?;
+        let output = fs::read_to_string(&self.output_path).map_err(|e| e.to_string())?;
         let mut acked = Vec::new();
-        for line in told.lines() {
+        for line in output.lines() {
             let line: Value = serde_json::from_str(line).map_err(|e| format!("{line}: {e}"))?;
             match line["name"].as_str() {
                 Some("producer_send_success") => {

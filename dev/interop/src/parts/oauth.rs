@@ -34,14 +34,14 @@ pub fn run() -> Result<(), String> {
         tools: &mut tools,
     };
     let expected = clients.at(Maker::Kafka)?;
-    let told = clients.at(Maker::Milena)?;
-    if told != expected {
+    let actual = clients.at(Maker::Milena)?;
+    if actual != expected {
         return Err(format!(
-            "clients are told\n{told}\nby Milena, and by Apache Kafka\n{expected}"
+            "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
         ));
     }
     println!("  both programs tell clients the same:");
-    told.lines().for_each(|line| println!("    {line}"));
+    actual.lines().for_each(|line| println!("    {line}"));
     one_cluster(&mut clients)
 }
 
@@ -63,8 +63,8 @@ impl Issuer {
         python.arg(root.path()).stdout(Stdio::piped());
         let mut child = python.spawn().map_err(|e| format!("{python:?}: {e}"))?;
         let mut line = String::new();
-        let said = child.stdout.take().ok_or("no pipe from python")?;
-        let read = BufReader::new(said).read_line(&mut line);
+        let stdout = child.stdout.take().ok_or("no pipe from python")?;
+        let read = BufReader::new(stdout).read_line(&mut line);
         read.map_err(|e| e.to_string())?;
         let addresses = line.trim().split_once(' ');
         let (plain, secure) = addresses.ok_or("the issuer does not start")?;
@@ -153,23 +153,23 @@ impl Clients<'_> {
         let log = place.root.path().join("log");
         let start = with_options(command(maker, &path)?, &self.issuer.options());
         let server = Server::spawn(maker, start, place.port, &log)?;
-        let told = self.all_say(&format!("127.0.0.1:{port}"));
-        let told = told.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
+        let result = self.login_results(&format!("127.0.0.1:{port}"));
+        let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
         if maker == Maker::Milena {
             let alice = self.file(&self.by_secret("alice"))?;
             let refused = !self.ours(&format!("127.0.0.1:{moved}"), &alice)?.0;
-            if !refused || !server.said().contains("which is not allowed") {
+            if !refused || !server.log_tail().contains("which is not allowed") {
                 return Err(format!(
                     "keys came from an address that is not allowed:\n{}",
-                    server.said()
+                    server.log_tail()
                 ));
             }
         }
         server.end(End::Clean)?;
-        Ok(told)
+        Ok(result)
     }
 
-    fn all_say(&mut self, address: &str) -> Result<String, String> {
+    fn login_results(&mut self, address: &str) -> Result<String, String> {
         let mut all = String::new();
         let ways = CLIENTS.map(|name| (name, self.by_secret(name)));
         for (name, lines) in ways.into_iter().chain(self.other_ways()?) {
@@ -271,13 +271,13 @@ impl Clients<'_> {
             client,
             "--list",
         ];
-        let said = self.tools.run("kafka-topics", &words, "")?;
-        if said.status == 0 {
+        let output = self.tools.run("kafka-topics", &words, "")?;
+        if output.status == 0 {
             return Ok(None);
         }
-        let lines = said.out.lines().chain(said.err.lines());
-        let told = lines.filter(|line| line.contains("SaslAuthenticationException"));
-        let reason = told
+        let lines = output.out.lines().chain(output.err.lines());
+        let errors = lines.filter(|line| line.contains("SaslAuthenticationException"));
+        let reason = errors
             .filter_map(|line| line.rsplit("Exception: ").next())
             .next_back();
         Ok(Some(reason.unwrap_or("no token").to_owned()))
@@ -290,8 +290,8 @@ impl Clients<'_> {
         tool.args(["kafka-topics", "--bootstrap-server", address]);
         tool.args(["--command-config", client, "--list"]);
         let output = tool.output().map_err(|e| format!("{tool:?}: {e}"))?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        Ok((output.status.success(), said))
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        Ok((output.status.success(), stderr))
     }
 }
 
@@ -339,7 +339,7 @@ fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
         clients
             .tools
             .ok("kafka-topics", &words, "")
-            .map(|said| said.out)
+            .map(|output| output.out)
     };
     cluster.until("both brokers take a topic", || {
         let create = [
@@ -352,8 +352,8 @@ fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
         topics(&create).map(Some)
     })?;
     cluster.until("each copies from the other", || {
-        let said = topics(&["--describe", "--topic", "both"])?;
-        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| said.matches(isr).count());
+        let output = topics(&["--describe", "--topic", "both"])?;
+        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| output.matches(isr).count());
         Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
     })?;
     println!(

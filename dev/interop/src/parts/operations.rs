@@ -387,7 +387,7 @@ impl Cluster {
         let check = line(RESTART, "--under-replicated-partitions")?;
         while self.acknowledged()?.len() < before + 50 || self.shell(1, check)?.contains("Topic:") {
             if Instant::now() > deadline {
-                let logs: Vec<String> = self.servers.values().map(Server::said).collect();
+                let logs: Vec<String> = self.servers.values().map(Server::log_tail).collect();
                 return Err(format!("no progress after {after}:\n{}", logs.join("\n\n")));
             }
             std::thread::sleep(Duration::from_millis(200));

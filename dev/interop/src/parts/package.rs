@@ -62,9 +62,9 @@ pub fn run() -> Result<(), String> {
     }
     let home = milena_testkit::temp_dir();
     let package = make(home.path())?;
-    let said = package::boot(&package, USE, home.path())?;
-    if !said.contains("\nall-is-well\n") {
-        return Err(format!("the package: {said}"));
+    let output = package::boot(&package, USE, home.path())?;
+    if !output.contains("\nall-is-well\n") {
+        return Err(format!("the package: {output}"));
     }
     println!("  a record outlives an upgrade, a crash, a removal and a purge");
     Ok(())

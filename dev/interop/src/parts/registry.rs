@@ -85,5 +85,5 @@ fn with_registry(check: impl FnOnce(&str, &str) -> Result<(), String>) -> Result
         std::thread::sleep(Duration::from_millis(50));
     }
     let checked = check(&place.bootstrap(), &format!("http://127.0.0.1:{port}"));
-    checked.map_err(|reason| format!("{reason}\n-- the broker's log:\n{}", server.said()))
+    checked.map_err(|reason| format!("{reason}\n-- the broker's log:\n{}", server.log_tail()))
 }

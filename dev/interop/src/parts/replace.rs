@@ -84,7 +84,7 @@ pub fn command(arguments: &[String]) -> Result<(), String> {
 pub(super) struct Work {
     child: Child,
     stdin: ChildStdin,
-    tells: BufReader<ChildStdout>,
+    stdout: BufReader<ChildStdout>,
 }
 
 /// Records sent by the idempotent producer, committed by the transactional one, and read by the group.
@@ -97,19 +97,19 @@ impl Work {
         let rate = load.records_per_second.to_string();
         let words = [&*bootstrap, PLAIN, IN_TRANSACTIONS, &rate];
         let mut child = java::start_piped("Workload", java::KAFKA, &words)?;
-        let (stdin, tells) = (child.stdin.take(), child.stdout.take());
-        let (stdin, tells) = stdin.zip(tells).ok_or("no pipes")?;
+        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let (stdin, stdout) = stdin.zip(stdout).ok_or("no pipes")?;
         Ok(Work {
             child,
             stdin,
-            tells: BufReader::new(tells),
+            stdout: BufReader::new(stdout),
         })
     }
 
     fn request(&mut self, word: &str) -> Result<String, String> {
         writeln!(self.stdin, "{word}").map_err(|e| format!("the clients are gone: {e}"))?;
         let mut line = String::new();
-        let read = self.tells.read_line(&mut line);
+        let read = self.stdout.read_line(&mut line);
         match read {
             Ok(1..) => Ok(line.trim().to_owned()),
             Ok(0) => Err("the clients' process has ended".to_owned()),
@@ -180,8 +180,8 @@ fn replace(load: &Load) -> Result<(), String> {
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
     cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
     let mut work = Work::start(&cluster, &NODES, load)?;
-    let told = under_work(&mut cluster, &mut work, load, begun);
-    told.map_err(|reason| cluster.report(&reason))
+    let result = under_work(&mut cluster, &mut work, load, begun);
+    result.map_err(|reason| cluster.report(&reason))
 }
 
 fn under_work(

@@ -37,20 +37,20 @@ pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     let requirements = java::root().join("dev/interop/usage/requirements.txt");
     let python = python::with("usage-venv", &requirements, "aiokafka")?;
-    let expected = told_by(Maker::Kafka, &mut tools, &python)?;
-    let told = told_by(Maker::Milena, &mut tools, &python)?;
-    if told != expected {
+    let expected = results_on(Maker::Kafka, &mut tools, &python)?;
+    let actual = results_on(Maker::Milena, &mut tools, &python)?;
+    if actual != expected {
         return Err(format!(
-            "clients are told\n{told}\nby Milena, and by Apache Kafka\n{expected}"
+            "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
         ));
     }
     println!("  both programs tell clients the same:");
-    told.lines().for_each(|line| println!("    {line}"));
+    actual.lines().for_each(|line| println!("    {line}"));
     one_cluster(&mut tools)
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn told_by(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+fn results_on(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
     let place = Place::standalone()?;
     let [port] = milena_testkit::free_ports();
     let path = place.properties();
@@ -68,13 +68,13 @@ fn told_by(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, 
     place.format(maker)?;
     let log = place.root.path().join("log");
     let server = Server::start(maker, &path, place.port, &log)?;
-    let told = told(&place, port, tools, python);
-    let told = told.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
+    let result = login_results(&place, port, tools, python);
+    let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
-    Ok(told)
+    Ok(result)
 }
 
-fn told(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+fn login_results(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
     let (plain, address) = (place.bootstrap(), format!("127.0.0.1:{port}"));
     let credential = format!("{SCRAM}=[password=bob-pw]");
     let add = [
@@ -95,13 +95,13 @@ fn told(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result
         let client = client.display().to_string();
         let list = ["--bootstrap-server", &address, "--command-config", &client];
         let list = [&list[..], &["--list"]].concat();
-        let said = tools.run("kafka-topics", &list, "")?;
-        let failure = said.out.lines().chain(said.err.lines());
+        let output = tools.run("kafka-topics", &list, "")?;
+        let failure = output.out.lines().chain(output.err.lines());
         let failure = failure.filter(|line| line.contains("Authentication"));
         let reason = |line: &'_ str| line.rsplit("Exception: ").next().map(str::to_owned);
         let failure = failure.filter_map(reason).next_back();
         let failure = failure.as_deref().unwrap_or("let in");
-        all += &format!("Java {mechanism} {user}: {}, {failure}\n", said.status);
+        all += &format!("Java {mechanism} {user}: {}, {failure}\n", output.status);
     }
     let script = java::root().join("dev/interop/python/logins.py");
     let mut command = Command::new(python);
@@ -152,7 +152,7 @@ fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
             &client,
         ];
         let words = [&server[..], words].concat();
-        tools.ok("kafka-topics", &words, "").map(|said| said.out)
+        tools.ok("kafka-topics", &words, "").map(|output| output.out)
     };
     cluster.until("both brokers take a topic", || {
         let create = [
@@ -165,8 +165,8 @@ fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
         topics(&create).map(Some)
     })?;
     cluster.until("each copies from the other", || {
-        let said = topics(&["--describe", "--topic", "both"])?;
-        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| said.matches(isr).count());
+        let output = topics(&["--describe", "--topic", "both"])?;
+        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| output.matches(isr).count());
         Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
     })?;
     println!("  a Milena and an Apache Kafka node log in to one another, and copy both ways");

@@ -78,7 +78,7 @@ fn use_broker(cluster: &Cluster, id: u16, dir: &Path) -> Result<(), String> {
             "--command-config",
         ])
         .arg(file);
-        tls::said(tool, "a record\n").map(Some)
+        tls::run_program(tool, "a record\n").map(Some)
     };
     let topic = format!("--topic of-{id}");
     let replicas = format!(

@@ -89,11 +89,11 @@ impl Server {
                 return Err(format!(
                     "{:?} ended with {status}:\n{}",
                     self.maker,
-                    self.said()
+                    self.log_tail()
                 ));
             }
             if Instant::now() > end {
-                return Err(format!("{:?} does not serve:\n{}", self.maker, self.said()));
+                return Err(format!("{:?} does not serve:\n{}", self.maker, self.log_tail()));
             }
             std::thread::sleep(PAUSE);
         }
@@ -101,7 +101,7 @@ impl Server {
     }
 
     /// The last lines that it printed.
-    pub fn said(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let text = std::fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
@@ -118,12 +118,12 @@ impl Server {
                 .map_err(|e| e.to_string());
         }
         let pid = self.child.id().to_string();
-        let told = Command::new("kill").args(["-TERM", &pid]).status();
-        if !told.is_ok_and(|status| status.success()) {
+        let signalled = Command::new("kill").args(["-TERM", &pid]).status();
+        if !signalled.is_ok_and(|status| status.success()) {
             return Err(format!(
                 "{:?} is gone already:\n{}",
                 self.maker,
-                self.said()
+                self.log_tail()
             ));
         }
         let limit = Instant::now() + STOP_LIMIT;
@@ -135,11 +135,11 @@ impl Server {
                     return Err(format!(
                         "{:?} stopped with {status}:\n{}",
                         self.maker,
-                        self.said()
+                        self.log_tail()
                     ));
                 }
                 None if Instant::now() > limit => {
-                    return Err(format!("{:?} does not stop:\n{}", self.maker, self.said()));
+                    return Err(format!("{:?} does not stop:\n{}", self.maker, self.log_tail()));
                 }
                 None => std::thread::sleep(PAUSE),
             }

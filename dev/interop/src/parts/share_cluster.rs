@@ -88,16 +88,16 @@ fn storms(cluster: &Cluster) -> Result<Vec<Storm>, String> {
 impl Storm {
     /// Waits for completion and checks that every record was accepted and not redelivered.
     fn end(&mut self) -> Result<(), String> {
-        let mut said = String::new();
+        let mut output = String::new();
         if let Some(mut pipe) = self.child.stdout.take() {
-            std::io::Read::read_to_string(&mut pipe, &mut said).map_err(|e| e.to_string())?;
+            std::io::Read::read_to_string(&mut pipe, &mut output).map_err(|e| e.to_string())?;
         }
         let status = self.child.wait().map_err(|e| e.to_string())?;
         let expected = format!("storm: {RECORDS} []");
-        if status.success() && said.trim() == expected {
+        if status.success() && output.trim() == expected {
             Ok(())
         } else {
-            Err(format!("{}: {status}, {said}, not {expected}", self.topic))
+            Err(format!("{}: {status}, {output}, not {expected}", self.topic))
         }
     }
 }

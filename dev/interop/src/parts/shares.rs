@@ -20,9 +20,9 @@ pub fn run() -> Result<(), String> {
     ];
     milena()?;
     let all = nodes.map(|(maker, release)| thread::spawn(move || facts(maker, release)));
-    let mut said = all.map(|one| one.join().unwrap_or_else(|_| Err("a panic".to_owned())));
-    let kafka = std::mem::replace(&mut said[0], Ok(String::new()))?;
-    for ((_, release), milena) in nodes.iter().zip(said).skip(1) {
+    let mut output = all.map(|one| one.join().unwrap_or_else(|_| Err("a panic".to_owned())));
+    let kafka = std::mem::replace(&mut output[0], Ok(String::new()))?;
+    for ((_, release), milena) in nodes.iter().zip(output).skip(1) {
         let milena = milena?;
         if milena != kafka {
             return Err(format!(
@@ -62,20 +62,20 @@ fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, Str
     let words = [&[bootstrap.as_str()], words].concat();
     let child = java::start_piped("ShareFacts", release, &words)?;
     let output = child.wait_with_output().map_err(|e| e.to_string())?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
-        Ok(said)
+        Ok(stdout)
     } else {
-        Err(format!("ShareFacts {}: {said}", words.join(" ")))
+        Err(format!("ShareFacts {}: {stdout}", words.join(" ")))
     }
 }
 
 fn facts(maker: Maker, release: &str) -> Result<String, String> {
     let (place, server) = begin(maker)?;
-    let said = consumers(&place, release, &["all"]);
-    let said = said.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.said()))?;
+    let output = consumers(&place, release, &["all"]);
+    let output = output.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
-    Ok(said)
+    Ok(output)
 }
 
 fn killed() -> Result<(), String> {
@@ -83,12 +83,12 @@ fn killed() -> Result<(), String> {
     consumers(&place, java::KAFKA, &["fill", "g", "t", RECORDS])?;
     server.end(End::Killed)?;
     let server = start(Maker::Milena, &place)?;
-    let said = consumers(&place, java::KAFKA, &["drain", "g", "t", "100"])?;
+    let output = consumers(&place, java::KAFKA, &["drain", "g", "t", "100"])?;
     let expected = "drained: 100 0";
-    if said.trim() != expected {
+    if output.trim() != expected {
         return Err(format!(
-            "after a kill: {said}, not {expected}\n{}",
-            server.said()
+            "after a kill: {output}, not {expected}\n{}",
+            server.log_tail()
         ));
     }
     println!("  after a kill the accepted half of {RECORDS} records stays away");

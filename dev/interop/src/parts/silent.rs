@@ -7,7 +7,7 @@ use std::process::Command;
 use super::java;
 use super::place::Place;
 use super::server::{End, Maker, Server};
-use super::tls::{certificates, said, stores};
+use super::tls::{certificates, run_program, stores};
 
 pub fn run() -> Result<(), String> {
     let (place, certificates) = (Place::standalone()?, certificates()?);
@@ -29,10 +29,10 @@ pub fn run() -> Result<(), String> {
     python.arg(java::root().join("dev/interop/python/silent.py"));
     python.args([clients.to_string(), server.pid().to_string()]);
     python.arg(certificates.path().join("ca.pem"));
-    let told = said(python, "").map_err(|reason| format!("{reason}\n{}", server.said()))?;
-    print!("  {told}");
+    let output = run_program(python, "").map_err(|reason| format!("{reason}\n{}", server.log_tail()))?;
+    print!("  {output}");
     // All connections come from one address, which is logged once a minute.
-    let log = server.said();
+    let log = server.log_tail();
     match log.matches("within 30 s").count() {
         1..=4 => server.end(End::Clean).map(drop),
         lines => Err(format!("the log has {lines} lines about them:\n{log}")),

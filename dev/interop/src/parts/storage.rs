@@ -182,9 +182,9 @@ fn kafka_lives(place: &Place, epoch: i32) -> Result<(), String> {
         }
         let gone = !Path::new(&format!("/proc/{}", node.0)).exists();
         if gone || Instant::now() > end {
-            let said = fs::read_to_string(&log).unwrap_or_default();
+            let output = fs::read_to_string(&log).unwrap_or_default();
             return Err(format!(
-                "Apache Kafka did not come up in epoch {epoch} on what we wrote:\n{said}"
+                "Apache Kafka did not come up in epoch {epoch} on what we wrote:\n{output}"
             ));
         }
         std::thread::sleep(Duration::from_millis(100));

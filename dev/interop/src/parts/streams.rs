@@ -57,13 +57,13 @@ const RUNS: &[[Maker; 3]] = &[
 ];
 
 pub fn run() -> Result<(), String> {
-    let mut told = Vec::new();
+    let mut groups = Vec::new();
     for makers in RUNS {
         let group = work(&WORDS, makers).map_err(|reason| format!("{makers:?}: {reason}"))?;
-        told.push(group);
+        groups.push(group);
     }
-    if told.iter().any(|group| *group != told[0]) {
-        return Err(format!("the runs {RUNS:?} end with {told:?}"));
+    if groups.iter().any(|group| *group != groups[0]) {
+        return Err(format!("the runs {RUNS:?} end with {groups:?}"));
     }
     let older = [WORDS, JOINS].map(|of| Application {
         release: OLDER_CLIENTS,
@@ -122,14 +122,14 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
                 drop(application.stdin.take());
             }
             None if line == "done" => done = true,
-            None => return Err(format!("{line}\n-- the broker said:\n{}", server.said())),
+            None => return Err(format!("{line}\n-- the broker said:\n{}", server.log_tail())),
         }
         if began.elapsed() > IN_TIME {
             // It may already have exited.
             let _ended = application.kill();
             return Err(format!(
                 "not done in time\n-- the broker said:\n{}",
-                server.said()
+                server.log_tail()
             ));
         }
     }
@@ -164,10 +164,10 @@ fn compare_tools(place: &Place) -> Result<(), String> {
         let theirs = kafka.run(tool, &words, "")?;
         let ours = Command::new(milena()?).arg(tool).args(&words).output();
         let ours = ours.map_err(|e| e.to_string())?;
-        let said = String::from_utf8_lossy(&ours.stdout);
-        if sorted(&theirs.out) != sorted(&said) {
+        let stdout = String::from_utf8_lossy(&ours.stdout);
+        if sorted(&theirs.out) != sorted(&stdout) {
             return Err(format!(
-                "{tool} {command}: Kafka's tool says\n{}{}\nours\n{said}{}",
+                "{tool} {command}: Kafka's tool says\n{}{}\nours\n{stdout}{}",
                 theirs.out,
                 theirs.err,
                 String::from_utf8_lossy(&ours.stderr)

@@ -112,9 +112,9 @@ impl OldBroker {
     }
 
     pub fn serves(&self) -> Result<(), String> {
-        let said = || self.running.as_ref().map(Server::said).unwrap_or_default();
-        wait("Milena serves", || said().contains("Milena serves on "))
-            .map_err(|reason| format!("{reason}\n{}", said()))
+        let output = || self.running.as_ref().map(Server::log_tail).unwrap_or_default();
+        wait("Milena serves", || output().contains("Milena serves on "))
+            .map_err(|reason| format!("{reason}\n{}", output()))
     }
 }
 
@@ -218,7 +218,7 @@ fn classic() -> Result<(), String> {
         "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
         "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
     ];
-    let said = contain(&root, "start-kafka.sh", USE, &variables)?;
+    let output = contain(&root, "start-kafka.sh", USE, &variables)?;
     for expected in [
         "kafka-logs-9a8b7c6d5e4f",
         "found an Apache Kafka cluster",
@@ -227,14 +227,14 @@ fn classic() -> Result<(), String> {
         "used: 0\n",
         "ended: 0\n",
     ] {
-        if !said.contains(expected) {
-            return Err(format!("{expected:?} is missing: {said}"));
+        if !output.contains(expected) {
+            return Err(format!("{expected:?} is missing: {output}"));
         }
     }
-    let offset = said
+    let offset = output
         .lines()
         .find(|line| line.starts_with("g ") && line.contains(" 100 "));
-    offset.ok_or_else(|| format!("the group's offset is gone: {said}"))?;
+    offset.ok_or_else(|| format!("the group's offset is gone: {output}"))?;
     println!(
         "  2.5.0's volume: another image and host name, and every record, offset and transaction is there"
     );
@@ -252,9 +252,9 @@ fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
         ),
         ("dry-run", "Nothing was changed.\n"),
     ] {
-        let said = contain(root, &format!("milena container {task}"), wait, variables)?;
-        if !said.contains(expected) || !said.contains("ended: 0\n") {
-            return Err(format!("{task}: {said}"));
+        let output = contain(root, &format!("milena container {task}"), wait, variables)?;
+        if !output.contains(expected) || !output.contains("ended: 0\n") {
+            return Err(format!("{task}: {output}"));
         }
     }
     Ok(())
@@ -338,7 +338,7 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
             "--describe",
             "--under-replicated-partitions",
         ]);
-        topics.is_ok_and(|said| said.trim().is_empty())
+        topics.is_ok_and(|output| output.trim().is_empty())
     })?;
     let read = [
         "kafka-console-consumer",
@@ -374,9 +374,9 @@ fn check_three(nodes: &[OldBroker]) -> Result<(), String> {
             "CurrentVoters",
         ),
     ] {
-        let said = run_tool(words)?;
-        if !said.contains(expected) || said.contains("doomed") {
-            return Err(format!("{words:?}: {said}"));
+        let output = run_tool(words)?;
+        if !output.contains(expected) || output.contains("doomed") {
+            return Err(format!("{words:?}: {output}"));
         }
     }
     let logs = nodes

@@ -56,7 +56,7 @@ pub(super) fn certificates() -> Result<tempfile::TempDir, String> {
     shell
         .args(["-eu", "-c", CERTIFICATES])
         .current_dir(root.path());
-    said(shell, "").map(|_| root)
+    run_program(shell, "").map(|_| root)
 }
 
 /// Returns the key store and trust store properties of one peer.
@@ -100,7 +100,7 @@ impl Cluster {
                 "--config",
             ]);
             format.arg(&path);
-            said(format, "")?;
+            run_program(format, "")?;
             let log = root.path().join(format!("node{id}.log"));
             nodes.push(Server::launch(maker, command(maker, &path)?, &log)?);
         }
@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     fn report(&self, reason: &str) -> String {
-        let (milena, kafka) = (self.milena.said(), self.kafka.said());
+        let (milena, kafka) = (self.milena.log_tail(), self.kafka.log_tail());
         format!("{reason}\n-- Milena said:\n{milena}\n-- Apache Kafka said:\n{kafka}")
     }
 
@@ -126,7 +126,7 @@ impl Cluster {
         let deadline = Instant::now() + TIMEOUT;
         while !self
             .kcat(0, &["-L"], "")
-            .is_ok_and(|said| said.contains(" 2 brokers:"))
+            .is_ok_and(|output| output.contains(" 2 brokers:"))
         {
             if Instant::now() > deadline {
                 return Err("the nodes do not find each other".into());
@@ -187,17 +187,17 @@ impl Cluster {
     /// Waits until each node has replicated the other's partitions over TLS.
     fn wait_for_copies(&self, deadline: Instant) -> Result<(), String> {
         loop {
-            let told = self.java(
+            let described = self.java(
                 "kafka-topics",
                 0,
                 &["--describe", "--topic", "java,librdkafka"],
                 "",
             )?;
-            if told.contains("Isr: 1,2") && told.contains("Isr: 2,1") {
+            if described.contains("Isr: 1,2") && described.contains("Isr: 2,1") {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!("a replica does not follow:\n{told}"));
+                return Err(format!("a replica does not follow:\n{described}"));
             }
         }
     }
@@ -212,7 +212,7 @@ impl Cluster {
         tool.arg("--command-config")
             .arg(self.root.path().join("client.properties"));
         tool.args(words);
-        said(tool, typed)
+        run_program(tool, typed)
     }
 
     /// Produces and consumes with kafka-python, and returns the consumed records.
@@ -223,7 +223,7 @@ impl Cluster {
         python.arg(java::root().join("dev/interop/python/over_tls.py"));
         python.arg(format!("localhost:{}", self.ports[0]));
         python.arg(topic).arg(self.root.path());
-        said(python, "")
+        run_program(python, "")
     }
 
     fn kcat(&self, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
@@ -244,12 +244,12 @@ impl Cluster {
             kcat.args(["-X", &format!("{key}={}", file.display())]);
         }
         kcat.args(words);
-        said(kcat, typed)
+        run_program(kcat, typed)
     }
 }
 
 /// Runs a program with this input and returns its output.
-pub(super) fn said(mut program: Command, typed: &str) -> Result<String, String> {
+pub(super) fn run_program(mut program: Command, typed: &str) -> Result<String, String> {
     program
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

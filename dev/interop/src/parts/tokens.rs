@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::java;
 use super::place::Place;
 use super::server::{End, Maker, Server, milena};
-use super::tool_host::{Said, ToolHost};
+use super::tool_host::{ToolOutput, ToolHost};
 
 const MODULES: &str = "org.apache.kafka.common.security";
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -22,19 +22,19 @@ enum Tools {
 
 pub fn run() -> Result<(), String> {
     let mut java = ToolHost::start(java::KAFKA)?;
-    let expected = told_by(Maker::Kafka, &mut java)?;
-    let told = told_by(Maker::Milena, &mut java)?;
-    if told != expected {
+    let expected = results_on(Maker::Kafka, &mut java)?;
+    let actual = results_on(Maker::Milena, &mut java)?;
+    if actual != expected {
         return Err(format!(
-            "tools are told\n{told}\nby Milena, and by Apache Kafka\n{expected}"
+            "tools are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
         ));
     }
     println!("  both programs tell tools the same:");
-    told.lines().for_each(|line| println!("    {line}"));
+    actual.lines().for_each(|line| println!("    {line}"));
     Ok(())
 }
 
-fn told_by(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
+fn results_on(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
     let place = Place::standalone()?;
     let [port] = milena_testkit::free_ports();
     let path = place.properties();
@@ -71,22 +71,22 @@ fn told_by(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
         address: format!("127.0.0.1:{port}"),
         place: &place,
         java,
-        told: String::new(),
+        transcript: String::new(),
     };
     for tools in [Tools::Java, Tools::Ours] {
         life.live(tools)
-            .map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
+            .map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
     }
-    let told = life.told;
+    let transcript = life.transcript;
     server.end(End::Clean)?;
-    Ok(told)
+    Ok(transcript)
 }
 
 struct Life<'a> {
     address: String,
     place: &'a Place,
     java: &'a mut ToolHost,
-    told: String,
+    transcript: String,
 }
 
 impl Life<'_> {
@@ -106,7 +106,7 @@ impl Life<'_> {
         let [id, hmac, owned, requested, renewed, ..] = words[..] else {
             return Err(format!("{tools:?} shows no token: {made:?}"));
         };
-        self.told += &format!(
+        self.transcript += &format!(
             "{tools:?}: a token of {owned}, asked for by {requested}, renewed by {renewed}\n"
         );
         let token = format!(
@@ -114,17 +114,17 @@ impl Life<'_> {
         );
         let token = self.file("token", "SCRAM-SHA-512", &token)?;
         self.until_listed(tools, &token, Some("carols"))?;
-        self.told += &format!("{tools:?}: its holder sees the owner's topics\n");
+        self.transcript += &format!("{tools:?}: its holder sees the owner's topics\n");
         let own = ["--create", "--max-life-time-period", "-1"];
-        self.say(tools, "and makes a token", &token, &own)?;
-        self.say(tools, "and shows tokens", &token, &["--describe"])?;
+        self.record(tools, "and makes a token", &token, &own)?;
+        self.record(tools, "and shows tokens", &token, &["--describe"])?;
         let renew = ["--renew", "--renew-time-period", "-1", "--hmac", hmac];
         let expire = ["--expire", "--expiry-time-period", "-1", "--hmac", hmac];
         let [bob, dora] = ["bob", "dora"].map(|user| self.user(user));
         let (bob, dora) = (bob?, dora?);
-        self.say(tools, "dora asks for one of carol's", &dora, &create)?;
-        self.say(tools, "dora renews it", &dora, &renew)?;
-        self.say(tools, "bob renews it", &bob, &renew)?;
+        self.record(tools, "dora asks for one of carol's", &dora, &create)?;
+        self.record(tools, "dora renews it", &dora, &renew)?;
+        self.record(tools, "bob renews it", &bob, &renew)?;
         let seen = self.run(
             tools,
             "kafka-delegation-tokens",
@@ -132,11 +132,11 @@ impl Life<'_> {
             &[&["--describe"], &owner[..]].concat(),
         )?;
         let seen = seen.out.matches(id).count();
-        self.told += &format!("{tools:?}: bob sees {seen}\n");
-        self.say(tools, "dora ends it", &dora, &expire)?;
-        self.say(tools, "bob ends it", &bob, &expire)?;
+        self.transcript += &format!("{tools:?}: bob sees {seen}\n");
+        self.record(tools, "dora ends it", &dora, &expire)?;
+        self.record(tools, "bob ends it", &bob, &expire)?;
         self.until_listed(tools, &token, None)?;
-        self.told += &format!("{tools:?}: it no longer authenticates\n");
+        self.transcript += &format!("{tools:?}: it no longer authenticates\n");
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl Life<'_> {
         tool: &str,
         client: &str,
         words: &[&str],
-    ) -> Result<Said, String> {
+    ) -> Result<ToolOutput, String> {
         let server = [
             "--bootstrap-server",
             &self.address,
@@ -176,7 +176,7 @@ impl Life<'_> {
         let output = Command::new(milena()?).arg(tool).args(words).output();
         let output = output.map_err(|e| format!("{tool}: {e}"))?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        Ok(Said {
+        Ok(ToolOutput {
             status: output.status.code().unwrap_or(-1),
             out: text(&output.stdout),
             err: text(&output.stderr),
@@ -184,35 +184,35 @@ impl Life<'_> {
     }
 
     /// Runs a command that must succeed.
-    fn run_ok(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<Said, String> {
+    fn run_ok(&mut self, tools: Tools, user: &str, words: &[&str]) -> Result<ToolOutput, String> {
         let client = self.user(user)?;
-        let said = self.run(tools, "kafka-delegation-tokens", &client, words)?;
-        match said.status {
-            0 => Ok(said),
-            _ => Err(format!("{tools:?} {words:?}: {said:?}")),
+        let output = self.run(tools, "kafka-delegation-tokens", &client, words)?;
+        match output.status {
+            0 => Ok(output),
+            _ => Err(format!("{tools:?} {words:?}: {output:?}")),
         }
     }
 
     /// Records whether a command succeeds. Only the Java tools' errors are recorded, because Milena's are worded
     /// differently.
-    fn say(
+    fn record(
         &mut self,
         tools: Tools,
         what: &str,
         client: &str,
         words: &[&str],
     ) -> Result<(), String> {
-        let said = self.run(tools, "kafka-delegation-tokens", client, words)?;
-        let lines = said.out.lines().chain(said.err.lines());
+        let output = self.run(tools, "kafka-delegation-tokens", client, words)?;
+        let lines = output.out.lines().chain(output.err.lines());
         let reason = lines
             .filter_map(|line| Some(line.split_once("errors.")?.1))
             .next_back();
-        let told = match (said.status, tools) {
+        let outcome = match (output.status, tools) {
             (0, _) => "done",
             (_, Tools::Ours) => "refused",
             (_, Tools::Java) => reason.unwrap_or("refused"),
         };
-        self.told += &format!("{tools:?}: {what}: {told}\n");
+        self.transcript += &format!("{tools:?}: {what}: {outcome}\n");
         Ok(())
     }
 
@@ -225,15 +225,15 @@ impl Life<'_> {
     ) -> Result<(), String> {
         let end = Instant::now() + TIMEOUT;
         loop {
-            let said = self.run(tools, "kafka-topics", client, &["--list"])?;
-            let listed = (said.status == 0).then_some(said.out.trim());
+            let output = self.run(tools, "kafka-topics", client, &["--list"])?;
+            let listed = (output.status == 0).then_some(output.out.trim());
             if listed == topics {
                 return Ok(());
             }
             if Instant::now() > end {
                 return Err(format!(
                     "{tools:?} lists {listed:?} in place of {topics:?}: {}",
-                    said.err
+                    output.err
                 ));
             }
             std::thread::sleep(Duration::from_millis(200));

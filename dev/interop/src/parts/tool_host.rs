@@ -17,7 +17,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(TOOL_MS_MAX as u64 + 30
 
 /// A tool's exit status and output.
 #[derive(Debug)]
-pub struct Said {
+pub struct ToolOutput {
     pub status: i32,
     pub out: String,
     pub err: String,
@@ -28,7 +28,7 @@ pub struct ToolHost {
     version: &'static str,
     child: Child,
     pipe: ChildStdin,
-    outputs: Receiver<Said>,
+    outputs: Receiver<ToolOutput>,
     mains: BTreeMap<String, String>,
     pub invocations: u32,
 }
@@ -46,8 +46,8 @@ impl ToolHost {
         let (sender, outputs) = channel();
         std::thread::spawn(move || {
             let mut stdout = BufReader::new(stdout);
-            while let Ok(said) = read_output(&mut stdout) {
-                if sender.send(said).is_err() {
+            while let Ok(output) = read_output(&mut stdout) {
+                if sender.send(output).is_err() {
                     return;
                 }
             }
@@ -63,30 +63,30 @@ impl ToolHost {
     }
 
     /// Runs a tool by its script's name, with or without `.sh`.
-    pub fn run(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<Said, String> {
+    pub fn run(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<ToolOutput, String> {
         let main = self.main_class(tool)?;
         let sent = self.send(&main, words, typed);
         sent.map_err(|e| format!("{tool} {}: no JVM to run it: {e}", self.version))?;
         self.invocations += 1;
-        let said = self.outputs.recv_timeout(RESPONSE_TIMEOUT);
-        let said = said.map_err(|e| format!("{tool} {} {words:?}: {e}", self.version))?;
-        match said.status {
+        let output = self.outputs.recv_timeout(RESPONSE_TIMEOUT);
+        let output = output.map_err(|e| format!("{tool} {} {words:?}: {e}", self.version))?;
+        match output.status {
             LATE => Err(format!(
                 "{tool} {} {words:?} does not end:\n{}{}",
-                self.version, said.out, said.err
+                self.version, output.out, output.err
             )),
-            _ => Ok(said),
+            _ => Ok(output),
         }
     }
 
     /// Like [`ToolHost::run`], but requires success and returns the output.
-    pub fn ok(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<Said, String> {
-        let said = self.run(tool, words, typed)?;
-        match said.status {
-            0 => Ok(said),
+    pub fn ok(&mut self, tool: &str, words: &[&str], typed: &str) -> Result<ToolOutput, String> {
+        let output = self.run(tool, words, typed)?;
+        match output.status {
+            0 => Ok(output),
             status => Err(format!(
                 "{tool} {} {words:?}: status {status}\n{}{}",
-                self.version, said.out, said.err
+                self.version, output.out, output.err
             )),
         }
     }
@@ -125,9 +125,9 @@ impl Drop for ToolHost {
     }
 }
 
-fn read_output(stdout: &mut BufReader<ChildStdout>) -> std::io::Result<Said> {
+fn read_output(stdout: &mut BufReader<ChildStdout>) -> std::io::Result<ToolOutput> {
     let status = number(stdout)?;
-    Ok(Said {
+    Ok(ToolOutput {
         status,
         out: text(stdout)?,
         err: text(stdout)?,

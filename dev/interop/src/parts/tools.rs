@@ -53,7 +53,7 @@ pub fn run() -> Result<(), String> {
         &log,
     )?;
     let checked = check(&ours);
-    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
+    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)
 }
 
@@ -155,8 +155,8 @@ impl Ours {
             read.push(line.map_err(|_| format!("{CONSUME}: {} of {count} lines", read.len()))?);
         }
         let pid = child.0.id().to_string();
-        let told = Command::new("kill").args(["-INT", &pid]).status();
-        told.map_err(|e| e.to_string())?;
+        let signalled = Command::new("kill").args(["-INT", &pid]).status();
+        signalled.map_err(|e| e.to_string())?;
         // As with Kafka's tool, the exit status reports the interruption, so it is ignored.
         let _ = child.wait(CONSUME);
         Ok(read)
@@ -168,7 +168,7 @@ fn theirs(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Res
     let mut run = |line: &str, typed: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         let tool = words[0].trim_end_matches(".sh");
-        tools.ok(tool, &words[1..], typed).map(|said| said.out)
+        tools.ok(tool, &words[1..], typed).map(|output| output.out)
     };
     run(DELETE, "")?;
     expect(CREATE, &run(CREATE, "")?, "Created topic test.")?;
@@ -218,11 +218,11 @@ fn in_order(text: &str) -> Vec<&str> {
     lines
 }
 
-fn expect(line: &str, said: &str, expected: &str) -> Result<(), String> {
-    if said.lines().any(|said| said == expected) {
+fn expect(line: &str, output: &str, expected: &str) -> Result<(), String> {
+    if output.lines().any(|output| output == expected) {
         Ok(())
     } else {
-        Err(format!("{line}\ndoes not say {expected:?} but:\n{said}"))
+        Err(format!("{line}\ndoes not say {expected:?} but:\n{output}"))
     }
 }
 

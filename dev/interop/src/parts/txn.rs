@@ -37,7 +37,7 @@ impl Clients {
         })
     }
 
-    fn say(&mut self, command: &str) -> Result<String, String> {
+    fn request(&mut self, command: &str) -> Result<String, String> {
         writeln!(self.input, "{command}").map_err(|e| format!("to java: {e}"))?;
         let mut line = String::new();
         let read = self.output.read_line(&mut line);
@@ -49,11 +49,11 @@ impl Clients {
 
     /// Runs a command and checks its reply.
     fn expect(&mut self, command: &str, expected: &str) -> Result<(), String> {
-        let said = self.say(command)?;
-        if said == expected {
+        let output = self.request(command)?;
+        if output == expected {
             Ok(())
         } else {
-            Err(format!("{command}: {said:?} instead of {expected:?}"))
+            Err(format!("{command}: {output:?} instead of {expected:?}"))
         }
     }
 

@@ -31,15 +31,15 @@ pub fn run() -> Result<(), String> {
     ];
     for (program, runtime) in programs {
         let start = |broker: &Broker| broker.program(runtime, program, &modules);
-        let (expected, said) = (start(&theirs)?, start(&ours)?);
-        let (expected, said) = (said_by(expected)?, said_by(said)?);
-        if said != expected {
+        let (expected, actual) = (start(&theirs)?, start(&ours)?);
+        let (expected, actual) = (output_of(expected)?, output_of(actual)?);
+        if actual != expected {
             return Err(format!(
-                "{program} says of Apache Kafka\n{expected}\nand of Milena\n{said}\n-- it said:\n{}",
-                ours.server.said()
+                "{program} says of Apache Kafka\n{expected}\nand of Milena\n{actual}\n-- it said:\n{}",
+                ours.server.log_tail()
             ));
         }
-        println!("  {program}: {} facts are the same", said.lines().count());
+        println!("  {program}: {} facts are the same", actual.lines().count());
     }
     ours.server.end(End::Clean)?;
     theirs.server.end(End::Clean)
@@ -89,12 +89,12 @@ impl Broker {
     }
 }
 
-fn said_by(program: Child) -> Result<String, String> {
+fn output_of(program: Child) -> Result<String, String> {
     let output = program.wait_with_output().map_err(|e| e.to_string())?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
-        Ok(said)
+        Ok(stdout)
     } else {
-        Err(format!("{} after\n{said}", output.status))
+        Err(format!("{} after\n{stdout}", output.status))
     }
 }

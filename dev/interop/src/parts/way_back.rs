@@ -56,13 +56,13 @@ fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
     produce(&at, "later", 0..10)?;
     nodes.iter_mut().try_for_each(OldBroker::stop)?;
 
-    let mut said = String::new();
+    let mut output = String::new();
     for node in &nodes {
         let file = node.dir.join("server.properties").display().to_string();
-        said = tool(&["kafka-storage", "back-to-zookeeper", "-c", &file])?;
+        output = tool(&["kafka-storage", "back-to-zookeeper", "-c", &file])?;
     }
-    if !said.contains("The rollback is complete") {
-        return Err(format!("the old brokers may not start: {said}"));
+    if !output.contains("The rollback is complete") {
+        return Err(format!("the old brokers may not start: {output}"));
     }
     start_all(version, &mut nodes)?;
     check(&at, &mut olds)?;
@@ -86,7 +86,7 @@ fn there_again(nodes: &mut [OldBroker]) -> Result<(), String> {
         "--from-beginning",
     ];
     let all = ["--max-messages", "10", "--timeout-ms", "60000"];
-    let said = tool(
+    let output = tool(
         &[
             &read[..],
             &all,
@@ -94,11 +94,11 @@ fn there_again(nodes: &mut [OldBroker]) -> Result<(), String> {
         ]
         .concat(),
     )?;
-    if said.lines().count() >= 10 {
+    if output.lines().count() >= 10 {
         nodes.iter_mut().try_for_each(OldBroker::stop)
     } else {
         Err(format!(
-            "records are missing after a second take-over: {said}"
+            "records are missing after a second take-over: {output}"
         ))
     }
 }
@@ -117,11 +117,11 @@ fn transact(at: &str) -> Result<(), String> {
     let one = ["--num-records", "1", "--record-size", "9"];
     let of = ["--throughput", "-1", "--transactional-id", "t"];
     let to = ["--command-property", &bootstrap];
-    let said = tool(&[&perf[..], &one, &of, &to].concat())?;
-    if said.contains("1 records sent") {
+    let output = tool(&[&perf[..], &one, &of, &to].concat())?;
+    if output.contains("1 records sent") {
         Ok(())
     } else {
-        Err(format!("no transaction: {said}"))
+        Err(format!("no transaction: {output}"))
     }
 }
 
@@ -132,8 +132,8 @@ fn check(at: &str, olds: &mut ToolHost) -> Result<(), String> {
     for (group, expected) in [("g", 200), ("new", 100)] {
         loop {
             let words = [&there[..], &["--describe", "--group", group]].concat();
-            let said = olds.run("kafka-consumer-groups", &words, "")?;
-            let rows = said.out.lines().filter(|line| line.contains("plain"));
+            let output = olds.run("kafka-consumer-groups", &words, "")?;
+            let rows = output.out.lines().filter(|line| line.contains("plain"));
             let offsets =
                 rows.filter_map(|line| line.split_whitespace().nth(3)?.parse::<u32>().ok());
             let sum: u32 = offsets.sum();
@@ -141,7 +141,7 @@ fn check(at: &str, olds: &mut ToolHost) -> Result<(), String> {
                 break;
             }
             if std::time::Instant::now() > until {
-                return Err(format!("{group} is at {sum}: {}{}", said.out, said.err));
+                return Err(format!("{group} is at {sum}: {}{}", output.out, output.err));
             }
         }
     }
@@ -151,10 +151,10 @@ fn check(at: &str, olds: &mut ToolHost) -> Result<(), String> {
         let words = [&there[..], &words, &[&most, "--timeout-ms", "60000"]].concat();
         let committed = ["--isolation-level", "read_committed"];
         let words = [&words[..], &committed].concat();
-        let said = olds.run("kafka-console-consumer", &words, "")?.out;
-        let count = said.lines().count();
+        let output = olds.run("kafka-console-consumer", &words, "")?.out;
+        let count = output.lines().count();
         if count != expected {
-            return Err(format!("{count} of {expected} records of {topic}: {said}"));
+            return Err(format!("{count} of {expected} records of {topic}: {output}"));
         }
     }
     Ok(())

@@ -120,9 +120,9 @@ impl Node {
     }
 
     fn serves(&self) -> Result<(), String> {
-        let said = || self.running.as_ref().map(Server::said).unwrap_or_default();
-        let serves = wait("the node serves", || said().contains("Milena serves on "));
-        serves.map_err(|reason| format!("{reason}\n{}", said()))
+        let output = || self.running.as_ref().map(Server::log_tail).unwrap_or_default();
+        let serves = wait("the node serves", || output().contains("Milena serves on "));
+        serves.map_err(|reason| format!("{reason}\n{}", output()))
     }
 
     fn end(&mut self, end: End) -> Result<(), String> {
@@ -169,8 +169,8 @@ pub fn run() -> Result<(), String> {
     ]
     .concat();
     tools.ok("kafka-topics", &create, "")?;
-    let told = ["--broker-list", &*address, "--topic", "old"];
-    tools.ok("kafka-console-producer", &told, "one\ntwo\nthree\n")?;
+    let producer_args = ["--broker-list", &*address, "--topic", "old"];
+    tools.ok("kafka-console-producer", &producer_args, "one\ntwo\nthree\n")?;
     // Old tools read ZooKeeper directly.
     let shown = wait("the topic is shown in ZooKeeper", || {
         let words = [
@@ -180,8 +180,8 @@ pub fn run() -> Result<(), String> {
             "--topic",
             "old",
         ];
-        let said = tools.run("kafka-topics", &words, "");
-        said.is_ok_and(|said| said.out.contains("PartitionCount: 2"))
+        let output = tools.run("kafka-topics", &words, "");
+        output.is_ok_and(|output| output.out.contains("PartitionCount: 2"))
     });
     shown?;
     node.end(End::Clean)?;

@@ -79,9 +79,9 @@ impl Case {
             &format!("{keys}zookeeper.set.acl=true\n"),
             &client,
         )?;
-        until_said(&known, "Milena serves on ")?;
+        wait_for_log(&known, "Milena serves on ")?;
         let stranger = node(dir, "stranger", &keys, "")?;
-        until_said(&stranger, "the operation is not authorized")?;
+        wait_for_log(&stranger, "the operation is not authorized")?;
         stranger.end(End::Killed)?;
         known.end(End::Clean)
     }
@@ -94,7 +94,7 @@ fn with_certificates() -> Result<(), String> {
     let _zookeeper = start::<1>(dir, NEW, &secure.server, "")?;
     let keys = format!("zookeeper.connect={}\n{}", secure.connect, secure.client);
     let known = node(dir, "known", &keys, "")?;
-    until_said(&known, "Milena serves on ")?;
+    wait_for_log(&known, "Milena serves on ")?;
     known.end(End::Clean)
 }
 
@@ -187,7 +187,7 @@ pub fn start<const N: usize>(
     let end = Instant::now() + TIMEOUT;
     while std::net::TcpStream::connect(("127.0.0.1", ports[0])).is_err() {
         if Instant::now() > end {
-            return Err(format!("ZooKeeper does not serve:\n{}", server.said()));
+            return Err(format!("ZooKeeper does not serve:\n{}", server.log_tail()));
         }
         std::thread::sleep(PAUSE);
     }
@@ -210,11 +210,11 @@ fn node(dir: &Path, name: &str, keys: &str, options: &str) -> Result<Server, Str
     Server::launch(Maker::Milena, command, &dir.join(format!("{name}.log")))
 }
 
-fn until_said(server: &Server, text: &str) -> Result<(), String> {
+fn wait_for_log(server: &Server, text: &str) -> Result<(), String> {
     let end = Instant::now() + TIMEOUT;
-    while !server.said().contains(text) {
+    while !server.log_tail().contains(text) {
         if Instant::now() > end {
-            return Err(format!("no node says {text:?}:\n{}", server.said()));
+            return Err(format!("no node says {text:?}:\n{}", server.log_tail()));
         }
         std::thread::sleep(PAUSE);
     }

@@ -239,20 +239,20 @@ impl Actor for Admin {
 fn code_of(op: &AdminOp, response: RawResponse) -> Option<ErrorCode> {
     let code = match op {
         AdminOp::Create(..) => {
-            let said = response.decode::<CreateTopicsRequest>().ok()?;
-            said.topics.first()?.error_code
+            let decoded = response.decode::<CreateTopicsRequest>().ok()?;
+            decoded.topics.first()?.error_code
         }
         AdminOp::Delete(..) => {
-            let said = response.decode::<DeleteTopicsRequest>().ok()?;
-            said.responses.first()?.error_code
+            let decoded = response.decode::<DeleteTopicsRequest>().ok()?;
+            decoded.responses.first()?.error_code
         }
         AdminOp::Trim(..) => {
-            let said = response.decode::<DeleteRecordsRequest>().ok()?;
-            said.topics.first()?.partitions.first()?.error_code
+            let decoded = response.decode::<DeleteRecordsRequest>().ok()?;
+            decoded.topics.first()?.partitions.first()?.error_code
         }
         AdminOp::ConfigureShareGroup(..) => {
-            let said = response.decode::<IncrementalAlterConfigsRequest>().ok()?;
-            said.responses.first()?.error_code
+            let decoded = response.decode::<IncrementalAlterConfigsRequest>().ok()?;
+            decoded.responses.first()?.error_code
         }
         AdminOp::AddVoter(..) => response.decode::<AddRaftVoterRequest>().ok()?.error_code,
         AdminOp::RemoveVoter(..) => response.decode::<RemoveRaftVoterRequest>().ok()?.error_code,

@@ -157,44 +157,44 @@ impl ClassicMember {
         let mut brought = None;
         let code = match &self.step {
             Step::Join => {
-                let said = response.decode::<JoinGroupRequest>().unwrap_or_default();
-                super::member::code(self.joined(said, view))
+                let decoded = response.decode::<JoinGroupRequest>().unwrap_or_default();
+                super::member::code(self.joined(decoded, view))
             }
             Step::Sync(_) => {
-                let said = response.decode::<SyncGroupRequest>().unwrap_or_default();
-                let code = super::member::code(said.error_code);
+                let decoded = response.decode::<SyncGroupRequest>().unwrap_or_default();
+                let code = super::member::code(decoded.error_code);
                 if code.is_none() {
                     self.step = Step::Beat;
-                    brought = Some(partitions(said.assignment, view));
+                    brought = Some(partitions(decoded.assignment, view));
                 }
                 code
             }
             Step::Beat => {
-                let said = response.decode::<HeartbeatRequest>();
-                super::member::code(said.unwrap_or_default().error_code)
+                let decoded = response.decode::<HeartbeatRequest>();
+                super::member::code(decoded.unwrap_or_default().error_code)
             }
             Step::Leave => ErrorCode::UnknownMemberId,
         };
         (code, brought)
     }
 
-    fn joined(&mut self, said: JoinGroupResponse, view: &View) -> i16 {
-        if said.error_code == ErrorCode::MemberIdRequired.code() {
-            self.member = said.member_id;
+    fn joined(&mut self, decoded: JoinGroupResponse, view: &View) -> i16 {
+        if decoded.error_code == ErrorCode::MemberIdRequired.code() {
+            self.member = decoded.member_id;
             return 0;
         }
-        if said.error_code != 0 {
-            return said.error_code;
+        if decoded.error_code != 0 {
+            return decoded.error_code;
         }
-        self.member = said.member_id;
-        self.generation = said.generation_id;
+        self.member = decoded.member_id;
+        self.generation = decoded.generation_id;
         self.shared = None;
         let mut shares = Vec::new();
-        if said.leader == self.member {
+        if decoded.leader == self.member {
             let all = view.partitions_of(&self.topics);
             self.shared = Some(all.len());
-            let members = said.members.len().max(1);
-            for (at, member) in said.members.into_iter().enumerate() {
+            let members = decoded.members.len().max(1);
+            for (at, member) in decoded.members.into_iter().enumerate() {
                 let of_member = all.iter().skip(at).step_by(members);
                 shares.push((member.member_id, share(of_member)));
             }
@@ -224,11 +224,11 @@ fn share<'a>(partitions: impl Iterator<Item = &'a (String, TopicIdPartition)>) -
 
 fn partitions(assignment: Bytes, view: &View) -> Vec<TopicIdPartition> {
     let mut reader = Reader::new(assignment);
-    let said = reader
+    let decoded = reader
         .i16()
         .ok()
         .and_then(|version| ConsumerProtocolAssignment::decode(&mut reader, version).ok());
-    let topics = said.unwrap_or_default().assigned_partitions.into_iter();
+    let topics = decoded.unwrap_or_default().assigned_partitions.into_iter();
     let ids = topics.flat_map(|topic| {
         let id = view.ids.get(topic.topic.as_str()).copied();
         let partitions = topic.partitions.into_iter();

@@ -52,8 +52,8 @@ impl Coordinators {
     pub fn learn(&mut self, tag: u64, response: Option<RawResponse>) -> bool {
         let at = (tag - TAGS) as usize;
         self.in_flight[at] = false;
-        let said = response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
-        let found = said.and_then(|said| said.coordinators.into_iter().next());
+        let decoded = response.and_then(|response| response.decode::<FindCoordinatorRequest>().ok());
+        let found = decoded.and_then(|decoded| decoded.coordinators.into_iter().next());
         let found = found.filter(|found| found.error_code == 0 && found.node_id > 0);
         self.known[at] = found.map(|found| found.node_id as usize - 1);
         self.known[at].is_some()

@@ -91,9 +91,9 @@ impl Actor for Guest {
         let Some((node, before)) = self.in_flight.take() else {
             return Ok(());
         };
-        let said = response.and_then(|response| response.decode::<MetadataRequest>().ok());
-        let said = said.and_then(|said| said.topics.into_iter().next());
-        let (Some(topic), Some(shown)) = (said, before) else {
+        let decoded = response.and_then(|response| response.decode::<MetadataRequest>().ok());
+        let decoded = decoded.and_then(|decoded| decoded.topics.into_iter().next());
+        let (Some(topic), Some(shown)) = (decoded, before) else {
             return Ok(());
         };
         if cx.rights.nodes.get(&node) != Some(&shown) {

@@ -96,46 +96,46 @@ impl Ledger {
     }
 
     /// Records that a member was assigned a partition.
-    pub fn gets(&mut self, told: &MemberAssignment, id: TopicIdPartition, now: Time) {
-        self.owners.insert(id, (told.clone(), now));
+    pub fn gets(&mut self, assignment: &MemberAssignment, id: TopicIdPartition, now: Time) {
+        self.owners.insert(id, (assignment.clone(), now));
     }
 
     /// Records an assignment in a classic group. An empty group without offsets is deleted, so its generations can
     /// restart.
     pub fn classic_owners(
         &mut self,
-        told: &MemberAssignment,
+        assignment: &MemberAssignment,
         id: TopicIdPartition,
         now: Time,
     ) -> Check {
         let given = self
             .classic_owners
-            .entry((id, told.epoch, told.coordinator));
-        let (owner, since) = given.or_insert_with(|| (told.member.clone(), now));
+            .entry((id, assignment.epoch, assignment.coordinator));
+        let (owner, since) = given.or_insert_with(|| (assignment.member.clone(), now));
         if now - *since > SESSION {
-            (*owner, *since) = (told.member.clone(), now);
+            (*owner, *since) = (assignment.member.clone(), now);
         }
-        if *owner == told.member {
+        if *owner == assignment.member {
             Ok(())
         } else {
             broken(
                 "one-owner",
-                format!("{id:?} is {owner}'s, and {told:?} got it"),
+                format!("{id:?} is {owner}'s, and {assignment:?} got it"),
             )
         }
     }
 
     /// Checks a member that claimed a partition at `sent_at` and was allowed to keep it. A stale coordinator may allow
     /// that in an earlier epoch.
-    pub fn keeps(&self, told: &MemberAssignment, id: TopicIdPartition, sent_at: Time) -> Check {
+    pub fn keeps(&self, assignment: &MemberAssignment, id: TopicIdPartition, sent_at: Time) -> Check {
         let Some((owner, since)) = self.owners.get(&id) else {
             return Ok(());
         };
-        let knows = told.coordinator == owner.coordinator || told.epoch >= owner.epoch;
-        if owner.member != told.member && *since <= sent_at && knows {
+        let knows = assignment.coordinator == owner.coordinator || assignment.epoch >= owner.epoch;
+        if owner.member != assignment.member && *since <= sent_at && knows {
             broken(
                 "one-owner",
-                format!("{id:?} is kept by {told:?}, and is {owner:?}'s since {since}"),
+                format!("{id:?} is kept by {assignment:?}, and is {owner:?}'s since {since}"),
             )
         } else {
             Ok(())

@@ -228,13 +228,13 @@ impl Member {
     fn on_heartbeat_response(
         &mut self,
         (coordinator, kept): (usize, &[TopicIdPartition]),
-        said: ConsumerGroupHeartbeatResponse,
+        decoded: ConsumerGroupHeartbeatResponse,
         sent_at: Time,
         cx: &Cx<'_>,
     ) -> Check {
-        self.epoch = said.member_epoch;
+        self.epoch = decoded.member_epoch;
         self.heartbeat_at = cx.now + HEARTBEAT_EVERY;
-        if let Some(assignment) = said.assignment {
+        if let Some(assignment) = decoded.assignment {
             let topics = assignment.topic_partitions.iter();
             let ids = topics.flat_map(|topic| {
                 let id = |partition: &i32| TopicIdPartition::new(topic.topic_id, *partition);
@@ -249,7 +249,7 @@ impl Member {
                 self.heartbeat_at = cx.now;
             }
         }
-        let told = MemberAssignment {
+        let granted = MemberAssignment {
             member: self.name.clone(),
             epoch: self.epoch,
             coordinator,
@@ -257,9 +257,9 @@ impl Member {
         let mut ledger = self.ledger.borrow_mut();
         for id in self.owned.keys() {
             if kept.contains(id) {
-                ledger.keeps(&told, *id, sent_at)?
+                ledger.keeps(&granted, *id, sent_at)?
             } else {
-                ledger.gets(&told, *id, cx.now)
+                ledger.gets(&granted, *id, cx.now)
             }
         }
         Ok(())
@@ -277,7 +277,7 @@ impl Member {
         self.name = classic.member.clone();
         self.epoch = classic.epoch();
         self.heartbeat_at = now + HEARTBEAT_EVERY;
-        let told = MemberAssignment {
+        let granted = MemberAssignment {
             member: self.name.clone(),
             epoch: self.epoch,
             coordinator,
@@ -286,7 +286,7 @@ impl Member {
             self.owned.clear();
         }
         for id in brought.into_iter().flatten() {
-            self.ledger.borrow_mut().classic_owners(&told, id, now)?;
+            self.ledger.borrow_mut().classic_owners(&granted, id, now)?;
             self.owned.insert(id, None);
         }
         Ok(code)
@@ -296,9 +296,9 @@ impl Member {
     fn recalled(
         &mut self,
         least: &[(TopicIdPartition, i64)],
-        said: OffsetFetchResponse,
+        decoded: OffsetFetchResponse,
     ) -> Result<ErrorCode, crate::partition_checks::Broken> {
-        let Some(group) = said.groups.into_iter().next() else {
+        let Some(group) = decoded.groups.into_iter().next() else {
             return Ok(ErrorCode::UnknownServerError);
         };
         if group.error_code != 0 {
@@ -325,9 +325,9 @@ impl Member {
     fn committed(
         &mut self,
         moved: &[(TopicIdPartition, i64)],
-        said: OffsetCommitResponse,
+        decoded: OffsetCommitResponse,
     ) -> ErrorCode {
-        let partitions = said.topics.iter().flat_map(|topic| &topic.partitions);
+        let partitions = decoded.topics.iter().flat_map(|topic| &topic.partitions);
         let mut codes = partitions.map(|partition| partition.error_code);
         if let Some(refused) = codes.find(|code| *code != 0) {
             return code(refused);
@@ -344,10 +344,10 @@ impl Member {
 
     fn fetched(
         &mut self,
-        said: FetchResponse,
+        decoded: FetchResponse,
         cx: &Cx<'_>,
     ) -> Result<ErrorCode, crate::partition_checks::Broken> {
-        for topic in said.responses {
+        for topic in decoded.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
                 if self.owned.contains_key(&id) && self.reader.take(id, data, cx)?.is_none() {
@@ -356,7 +356,7 @@ impl Member {
                 }
             }
         }
-        Ok(code(said.error_code))
+        Ok(code(decoded.error_code))
     }
 
     /// Handles a response and returns its outcome, or `None` if there was no response.
@@ -375,11 +375,11 @@ impl Member {
         };
         let code = match request {
             MemberRequest::Heartbeat(coordinator, owned) => {
-                let said = response.decode::<ConsumerGroupHeartbeatRequest>();
-                let said = said.unwrap_or_default();
-                let code = code(said.error_code);
+                let decoded = response.decode::<ConsumerGroupHeartbeatRequest>();
+                let decoded = decoded.unwrap_or_default();
+                let code = code(decoded.error_code);
                 if code.is_none() {
-                    self.on_heartbeat_response((*coordinator, owned), said, sent_at, cx)?;
+                    self.on_heartbeat_response((*coordinator, owned), decoded, sent_at, cx)?;
                 }
                 code
             }
@@ -387,17 +387,17 @@ impl Member {
                 self.assigned_by_leader(*coordinator, response, cx.now)?
             }
             MemberRequest::Recall(least) => {
-                let said = response.decode::<OffsetFetchRequest>();
-                self.recalled(least, said.unwrap_or_default())?
+                let decoded = response.decode::<OffsetFetchRequest>();
+                self.recalled(least, decoded.unwrap_or_default())?
             }
             MemberRequest::Commit(moved) => {
                 self.commit_at = cx.now + COMMIT_EVERY;
-                let said = response.decode::<OffsetCommitRequest>();
-                self.committed(moved, said.unwrap_or_default())
+                let decoded = response.decode::<OffsetCommitRequest>();
+                self.committed(moved, decoded.unwrap_or_default())
             }
             MemberRequest::Fetch => {
-                let said = response.decode::<FetchRequest>();
-                self.fetched(said.unwrap_or_default(), cx)?
+                let decoded = response.decode::<FetchRequest>();
+                self.fetched(decoded.unwrap_or_default(), cx)?
             }
         };
         Ok(Some(code))

@@ -238,7 +238,7 @@ impl Producer {
         let lane = self.lanes.get_mut(&target).expect("it was just found");
         lane.batches[at].tag = None;
         let decoded = response.map(RawResponse::decode::<ProduceRequest>);
-        let told = match decoded {
+        let result = match decoded {
             Some(Ok(response)) => response
                 .responses
                 .into_iter()
@@ -246,11 +246,11 @@ impl Producer {
                 .next(),
             Some(Err(_)) | None => None,
         };
-        let code = told.as_ref().map(|told| told.error_code);
+        let code = result.as_ref().map(|result| result.error_code);
         let code = code.and_then(ErrorCode::from_code);
         lane.batches[at].refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
-        match (told, code) {
-            (Some(told), Some(ErrorCode::None)) => return self.acknowledged(target, at, &told, cx),
+        match (result, code) {
+            (Some(result), Some(ErrorCode::None)) => return self.acknowledged(target, at, &result, cx),
             (_, Some(ErrorCode::DuplicateSequenceNumber)) => {
                 lane.batches[at].acked = true;
                 lane.forget_acked();
@@ -282,7 +282,7 @@ impl Producer {
         &mut self,
         target: TopicIdPartition,
         at: usize,
-        told: &PartitionProduceResponse,
+        result: &PartitionProduceResponse,
         cx: &mut Cx<'_>,
     ) -> Check {
         let lane = self.lanes.get_mut(&target).expect("its batch was found");
@@ -291,7 +291,7 @@ impl Producer {
         self.acked += batch.values.len() as u64;
         let stored = cx
             .partition_checks
-            .acknowledged(target, told.base_offset, &batch.values);
+            .acknowledged(target, result.base_offset, &batch.values);
         lane.forget_acked();
         stored
     }

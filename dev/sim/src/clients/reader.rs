@@ -130,11 +130,11 @@ pub(super) struct Aborted {
 }
 
 impl Aborted {
-    pub fn new(told: Option<Vec<AbortedTransaction>>) -> Aborted {
-        let mut told = told.unwrap_or_default();
-        told.sort_by_key(|txn| txn.first_offset);
+    pub fn new(transactions: Option<Vec<AbortedTransaction>>) -> Aborted {
+        let mut transactions = transactions.unwrap_or_default();
+        transactions.sort_by_key(|txn| txn.first_offset);
         Aborted {
-            ahead: told.into(),
+            ahead: transactions.into(),
             open: BTreeSet::new(),
         }
     }

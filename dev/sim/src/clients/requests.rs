@@ -51,8 +51,8 @@ pub fn recall(group: &Str) -> OffsetFetchRequest {
 }
 
 /// The error and the offset.
-pub fn recalled(said: OffsetFetchResponse) -> (i16, i64) {
-    let Some(group) = said.groups.into_iter().next() else {
+pub fn recalled(response: OffsetFetchResponse) -> (i16, i64) {
+    let Some(group) = response.groups.into_iter().next() else {
         return (-1, -1);
     };
     let mut partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
@@ -90,11 +90,11 @@ pub fn add_partitions(
 }
 
 /// The first error.
-pub fn added(said: AddPartitionsToTxnResponse) -> i16 {
-    let topics = said.results_by_topic_v3_and_below.iter();
+pub fn added(response: AddPartitionsToTxnResponse) -> i16 {
+    let topics = response.results_by_topic_v3_and_below.iter();
     let codes = topics.flat_map(|topic| &topic.results_by_partition);
     let mut codes = codes.map(|result| result.partition_error_code);
-    codes.find(|code| *code != 0).unwrap_or(said.error_code)
+    codes.find(|code| *code != 0).unwrap_or(response.error_code)
 }
 
 pub fn write(name: &Str, producer: Producer, write: &Write) -> ProduceRequest {
@@ -120,10 +120,10 @@ pub fn write(name: &Str, producer: Producer, write: &Write) -> ProduceRequest {
 }
 
 /// The error and the first offset.
-pub fn written(said: ProduceResponse) -> (i16, i64) {
-    let mut topics = said.responses.iter();
+pub fn written(response: ProduceResponse) -> (i16, i64) {
+    let mut topics = response.responses.iter();
     let partition = topics.find_map(|topic| topic.partition_responses.first());
-    partition.map_or((-1, -1), |told| (told.error_code, told.base_offset))
+    partition.map_or((-1, -1), |result| (result.error_code, result.base_offset))
 }
 
 /// Converts a write to history steps.
@@ -172,9 +172,9 @@ pub fn commit_offset(name: &Str, (id, epoch): Producer, number: i64) -> TxnOffse
     }
 }
 
-pub fn offset_committed(said: TxnOffsetCommitResponse) -> i16 {
-    let mut partitions = said.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.next().map_or(-1, |told| told.error_code)
+pub fn offset_committed(response: TxnOffsetCommitResponse) -> i16 {
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.next().map_or(-1, |result| result.error_code)
 }
 
 pub fn end(name: &Str, (id, epoch): Producer, committed: bool) -> EndTxnRequest {

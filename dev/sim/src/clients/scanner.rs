@@ -93,8 +93,8 @@ impl Scanner {
 
     /// Handles a fetch response. Returns false if the leader must be looked up again.
     fn take(&mut self, response: Option<RawResponse>) -> bool {
-        let said = response.and_then(|response| response.decode::<FetchRequest>().ok());
-        let topic = said.and_then(|said| said.responses.into_iter().next());
+        let decoded = response.and_then(|response| response.decode::<FetchRequest>().ok());
+        let topic = decoded.and_then(|decoded| decoded.responses.into_iter().next());
         let Some(topic) = topic else {
             return false;
         };

@@ -37,13 +37,13 @@ struct AcquiredRange {
     id: TopicIdPartition,
     first: i64,
     last: i64,
-    says: i8,
+    ack_type: i8,
 }
 
 #[derive(Clone, Debug)]
 struct Fetch {
     node: usize,
-    says: Vec<AcquiredRange>,
+    acks: Vec<AcquiredRange>,
     /// Each partition of the session and its leader at the time.
     led: Vec<(TopicIdPartition, Option<(i32, usize)>)>,
 }
@@ -164,19 +164,19 @@ impl ShareMember {
         });
         let requested: BTreeSet<TopicIdPartition> = requested.copied().collect();
         let session = self.sessions.entry(node).or_default();
-        let says = std::mem::take(&mut session.held);
+        let acks = std::mem::take(&mut session.held);
         let mut named: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> = BTreeMap::new();
         for id in requested.difference(&session.partitions) {
             named.entry(*id).or_default();
         }
-        for held in &says {
+        for held in &acks {
             named
                 .entry(held.id)
                 .or_default()
                 .push(AcknowledgementBatch {
                     first_offset: held.first,
                     last_offset: held.last,
-                    acknowledge_types: vec![held.says],
+                    acknowledge_types: vec![held.ack_type],
                 });
         }
         let forgotten = session.partitions.difference(&requested);
@@ -200,16 +200,16 @@ impl ShareMember {
         };
         session.partitions = requested;
         let mut stories = self.stories.borrow_mut();
-        for held in says.iter().filter(|held| held.says != RELEASE) {
+        for held in acks.iter().filter(|held| held.ack_type != RELEASE) {
             for offset in held.first..=held.last {
-                stories.may_end(self.number, (held.id, offset), held.says == ACCEPT);
+                stories.may_end(self.number, (held.id, offset), held.ack_type == ACCEPT);
             }
         }
         let led = session.partitions.iter();
         let led = led.map(|id| (*id, cx.partition_checks.leader(*id)));
         let led = led.collect();
         cx.send(node, request, 2, tag);
-        Some(ShareRequest::Fetch(Fetch { node, says, led }))
+        Some(ShareRequest::Fetch(Fetch { node, acks, led }))
     }
 
     /// One of the members also queries the backlog.
@@ -236,10 +236,10 @@ impl ShareMember {
         Some(ShareRequest::Left)
     }
 
-    fn on_heartbeat_response(&mut self, said: ShareGroupHeartbeatResponse, now: Time) {
-        self.epoch = said.member_epoch;
+    fn on_heartbeat_response(&mut self, decoded: ShareGroupHeartbeatResponse, now: Time) {
+        self.epoch = decoded.member_epoch;
         self.heartbeat_at = now + HEARTBEAT_EVERY;
-        if let Some(assignment) = said.assignment {
+        if let Some(assignment) = decoded.assignment {
             let topics = assignment.topic_partitions.iter();
             let ids = topics.flat_map(|topic| {
                 let id = |partition: &i32| TopicIdPartition::new(topic.topic_id, *partition);
@@ -253,22 +253,22 @@ impl ShareMember {
         &mut self,
         fetch: &Fetch,
         sent_at: Time,
-        said: ShareFetchResponse,
+        decoded: ShareFetchResponse,
         cx: &mut Cx<'_>,
     ) -> Result<ErrorCode, crate::partition_checks::Broken> {
         let mut stories = self.stories.borrow_mut();
-        if said.error_code != 0 {
+        if decoded.error_code != 0 {
             // The request had no effect, and the session is closed.
             self.sessions.remove(&fetch.node);
-            return Ok(code(said.error_code));
+            return Ok(code(decoded.error_code));
         }
         let session = self.sessions.entry(fetch.node).or_default();
         session.epoch += 1;
-        for topic in said.responses {
+        for topic in decoded.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
-                let says = fetch.says.iter().filter(|held| held.id == id);
-                for held in says.filter(|held| held.says != RELEASE) {
+                let acks = fetch.acks.iter().filter(|held| held.id == id);
+                for held in acks.filter(|held| held.ack_type != RELEASE) {
                     for offset in held.first..=held.last {
                         if data.acknowledge_error_code == 0 {
                             stories.ended(self.number, (id, offset), cx.now)?;
@@ -318,27 +318,27 @@ impl ShareMember {
         };
         let code = match request {
             ShareRequest::Heartbeat => {
-                let said = response.decode::<ShareGroupHeartbeatRequest>();
-                let said = said.unwrap_or_default();
-                let code = code(said.error_code);
+                let decoded = response.decode::<ShareGroupHeartbeatRequest>();
+                let decoded = decoded.unwrap_or_default();
+                let code = code(decoded.error_code);
                 if code.is_none() {
-                    self.on_heartbeat_response(said, cx.now);
+                    self.on_heartbeat_response(decoded, cx.now);
                 }
                 code
             }
             ShareRequest::Fetch(fetch) => {
-                let said = response.decode::<ShareFetchRequest>();
-                self.fetched(fetch, at, said.unwrap_or_default(), cx)?
+                let decoded = response.decode::<ShareFetchRequest>();
+                self.fetched(fetch, at, decoded.unwrap_or_default(), cx)?
             }
             ShareRequest::Left => {
-                let said = response.decode::<DescribeProducersRequest>();
+                let decoded = response.decode::<DescribeProducersRequest>();
                 let mut stories = self.stories.borrow_mut();
-                for topic in said.unwrap_or_default().topics {
+                for topic in decoded.unwrap_or_default().topics {
                     let id = self.view.ids.get(topic.name.as_str()).copied();
-                    let told = topic.partitions.iter().filter(|part| part.error_code == 0);
+                    let partitions = topic.partitions.iter().filter(|part| part.error_code == 0);
                     for (id, part) in id
                         .into_iter()
-                        .flat_map(|id| told.clone().map(move |p| (id, p)))
+                        .flat_map(|id| partitions.clone().map(move |p| (id, p)))
                     {
                         let id = TopicIdPartition::new(id, part.partition_index);
                         let left = part.share_backlog.iter().take(3);
@@ -364,11 +364,11 @@ fn topic((id, batches): (TopicIdPartition, Vec<AcknowledgementBatch>)) -> FetchT
 
 /// Chooses the acknowledgements for a range. Records that it abandons get none.
 fn decide((id, first, last): (TopicIdPartition, i64, i64), prng: &mut Prng) -> Vec<AcquiredRange> {
-    let held = |first, last, says| AcquiredRange {
+    let held = |first, last, ack_type| AcquiredRange {
         id,
         first,
         last,
-        says,
+        ack_type,
     };
     match prng.below(20) {
         0 => Vec::new(),

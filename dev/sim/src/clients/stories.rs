@@ -82,9 +82,9 @@ impl Stories {
         (now, checks): (Time, &PartitionChecks),
     ) -> Check {
         let story = self.records.entry((id, offset)).or_default();
-        let told = || format!("{offset} of {id:?}, delivery {count} by {by:?}: {story:?}");
+        let details = || format!("{offset} of {id:?}, delivery {count} by {by:?}: {story:?}");
         if !(1..=DELIVERIES_MAX).contains(&count) {
-            return broken("deliveries-are-counted", told());
+            return broken("deliveries-are-counted", details());
         }
         let led = by.led.filter(|led| checks.leader(id) == Some(*led));
         let epoch = led
@@ -95,12 +95,12 @@ impl Stories {
         if let End::Sure(at) = story.end
             && at + lease <= by.sent_at
         {
-            return broken("what-is-done-stays-done", told());
+            return broken("what-is-done-stays-done", details());
         }
         let before = story.last.as_ref();
         let before = before.filter(|last| epoch.is_some() && last.epoch == epoch);
         if before.is_some_and(|last| last.at <= by.sent_at && last.count >= count) {
-            return broken("deliveries-are-counted", told());
+            return broken("deliveries-are-counted", details());
         }
         story.end = match story.end {
             End::Sure(at) => End::Sure(at),

@@ -250,28 +250,28 @@ impl Transactor {
             return Ok(None);
         };
         let code = match step {
-            Step::Init => response.decode::<InitProducerIdRequest>().ok().map(|said| {
-                if said.error_code == 0 {
-                    self.goes_on_as((said.producer_id, said.producer_epoch));
+            Step::Init => response.decode::<InitProducerIdRequest>().ok().map(|decoded| {
+                if decoded.error_code == 0 {
+                    self.goes_on_as((decoded.producer_id, decoded.producer_epoch));
                 }
-                said.error_code
+                decoded.error_code
             }),
             Step::Recall => {
-                let said = response.decode::<OffsetFetchRequest>().ok();
-                let (code, offset) = said.map_or((-1, -1), requests::recalled);
+                let decoded = response.decode::<OffsetFetchRequest>().ok();
+                let (code, offset) = decoded.map_or((-1, -1), requests::recalled);
                 if code == 0 {
                     self.recalled(offset)?;
                 }
                 Some(code)
             }
             Step::Add => {
-                let said = response.decode::<AddPartitionsToTxnRequest>().ok();
-                said.map(requests::added)
+                let decoded = response.decode::<AddPartitionsToTxnRequest>().ok();
+                decoded.map(requests::added)
             }
             Step::Write(at) => {
-                let said = response.decode::<ProduceRequest>().ok();
-                said.map(|said| {
-                    let (code, base) = requests::written(said);
+                let decoded = response.decode::<ProduceRequest>().ok();
+                decoded.map(|decoded| {
+                    let (code, base) = requests::written(decoded);
                     if code == 0 {
                         self.written(at, base);
                     }
@@ -279,18 +279,18 @@ impl Transactor {
                 })
             }
             Step::AddOffsets => {
-                let said = response.decode::<AddOffsetsToTxnRequest>().ok();
-                said.map(|said| said.error_code)
+                let decoded = response.decode::<AddOffsetsToTxnRequest>().ok();
+                decoded.map(|decoded| decoded.error_code)
             }
             Step::CommitOffset => {
-                let said = response.decode::<TxnOffsetCommitRequest>().ok();
-                said.map(requests::offset_committed)
+                let decoded = response.decode::<TxnOffsetCommitRequest>().ok();
+                decoded.map(requests::offset_committed)
             }
-            Step::End { .. } => response.decode::<EndTxnRequest>().ok().map(|said| {
-                if said.error_code == 0 && self.implicit {
-                    self.goes_on_as((said.producer_id, said.producer_epoch));
+            Step::End { .. } => response.decode::<EndTxnRequest>().ok().map(|decoded| {
+                if decoded.error_code == 0 && self.implicit {
+                    self.goes_on_as((decoded.producer_id, decoded.producer_epoch));
                 }
-                said.error_code
+                decoded.error_code
             }),
         };
         Ok(code.and_then(ErrorCode::from_code))

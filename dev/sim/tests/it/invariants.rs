@@ -45,7 +45,7 @@ fn each_check_that_is_named_exists() {
 }
 
 #[test]
-fn each_sentence_has_its_number_and_says_what_holds_it() {
+fn each_invariant_is_numbered_and_cites_its_check() {
     let (mut invariants, mut faults) = (0, 0);
     for line in PAGE.lines() {
         if line.starts_with(|first: char| first.is_ascii_digit()) {
@@ -57,8 +57,8 @@ fn each_sentence_has_its_number_and_says_what_holds_it() {
         } else {
             continue;
         }
-        let says = names(line).next().is_some() || line.contains(" this yet");
-        assert!(says, "{line}");
+        let cites_a_check = names(line).next().is_some() || line.contains(" this yet");
+        assert!(cites_a_check, "{line}");
     }
     assert_eq!((invariants, faults), (61, 30));
 }

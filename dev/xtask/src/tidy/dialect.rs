@@ -2,7 +2,7 @@
 
 use milena_xtask::files::TextFile;
 
-use super::says;
+use super::contains_word;
 
 /// Each phrase, in lower case, with what to write instead.
 const PHRASES: &[(&str, &str)] = &[
@@ -31,7 +31,7 @@ pub fn check(file: &TextFile) -> Vec<String> {
         let lines = text
             .lines()
             .zip(1..)
-            .filter(|(line, _)| says(prose(file, line), phrase));
+            .filter(|(line, _)| contains_word(prose(file, line), phrase));
         violations.extend(lines.map(|(_, at)| {
             format!(
                 "{}:{at}: instead of {phrase:?}, write: {instead}",

@@ -49,19 +49,6 @@ const NAMES: &[(&str, &str)] = &[
 
 /// Banned words and names that are tolerated until their last use is renamed. The list may only shrink.
 const EXCEPTIONS: &[&str] = &[
-    "said",
-    "say",
-    "saying",
-    "says",
-    "tell",
-    "telling",
-    "tells",
-    "told",
-    "untold",
-    "hear",
-    "heard",
-    "hears",
-    "unheard",
     "patience",
     "rights",
     "led",

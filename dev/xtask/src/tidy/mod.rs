@@ -100,16 +100,16 @@ fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
 }
 
 fn machine_paths(file: &TextFile) -> Vec<String> {
-    let says = |line: &str| {
+    let has_machine_path = |line: &str| {
         MACHINE_PATHS
             .iter()
             .any(|parts| line.contains(&parts.concat()))
     };
-    let lines = file.text.lines().enumerate().filter(|(_, line)| says(line));
-    let said = |(at, line): (usize, &str)| {
+    let lines = file.text.lines().enumerate().filter(|(_, line)| has_machine_path(line));
+    let describe = |(at, line): (usize, &str)| {
         format!("{}:{}: a path of one machine: {line}", file.path, at + 1)
     };
-    lines.map(said).collect()
+    lines.map(describe).collect()
 }
 
 fn banned_words(file: &TextFile) -> Vec<String> {
@@ -129,7 +129,7 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     let mut wrong = Vec::new();
     for (at, line) in code.lines().enumerate() {
         let words = BANNED.iter().chain(edge_words).chain(threads).chain(loud);
-        for word in words.chain(futures).filter(|word| says(line, word)) {
+        for word in words.chain(futures).filter(|word| contains_word(line, word)) {
             wrong.push(format!("{}:{}: {word} may not be here", file.path, at + 1));
         }
     }
@@ -151,7 +151,7 @@ fn unauthorized_access(file: &TextFile) -> Vec<String> {
 }
 
 /// Whether the line contains `word` as a whole word.
-fn says(line: &str, word: &str) -> bool {
+fn contains_word(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
         let (before, after) = (&line[..at], &line[at + word.len()..]);
         let inside_left = word.starts_with(is_word) && before.ends_with(is_word);
@@ -223,10 +223,10 @@ mod tests {
 
     #[test]
     fn words_are_whole() {
-        assert!(says("use std::thread::spawn;", "thread::"));
-        assert!(!says("operand::new()", "rand::"));
-        assert!(!says("MyHashMap::new()", "HashMap"));
-        assert!(says("{BTreeMap, HashMap}", "HashMap"));
+        assert!(contains_word("use std::thread::spawn;", "thread::"));
+        assert!(!contains_word("operand::new()", "rand::"));
+        assert!(!contains_word("MyHashMap::new()", "HashMap"));
+        assert!(contains_word("{BTreeMap, HashMap}", "HashMap"));
     }
 
     #[test]

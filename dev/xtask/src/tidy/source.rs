@@ -144,7 +144,7 @@ mod tests {
         let text =
             "trait T { fn a(&self); }\nfn b(x: [u8; 2]) {\n  if x {\n  }\n}\nconst fn c() {}\n";
         let found = functions(&code(text));
-        let said: Vec<(&str, usize)> = found.iter().map(|f| (&f.name[..], f.lines)).collect();
-        assert_eq!(said, [("b", 4), ("c", 1)]);
+        let actual: Vec<(&str, usize)> = found.iter().map(|f| (&f.name[..], f.lines)).collect();
+        assert_eq!(actual, [("b", 4), ("c", 1)]);
     }
 }

@@ -114,17 +114,17 @@ async fn of_topic(
         let response = connection.call(&request).await?;
         for part in response.topics.iter().flat_map(|topic| &topic.partitions) {
             Error::check(part.error_code, part.error_message.as_deref())?;
-            found.push((part.partition_index, told(part)));
+            found.push((part.partition_index, parse_backlog(part)));
         }
     }
     Ok(found)
 }
 
-fn told(part: &PartitionResponse) -> Option<Backlog> {
-    let pile = |told: &ShareRecords| BacklogRecords {
-        records: told.records,
-        first_offset: Some(told.first_offset).filter(|offset| *offset >= 0),
-        first_made: Some(told.first_timestamp).filter(|made| *made >= 0),
+fn parse_backlog(part: &PartitionResponse) -> Option<Backlog> {
+    let pile = |reported: &ShareRecords| BacklogRecords {
+        records: reported.records,
+        first_offset: Some(reported.first_offset).filter(|offset| *offset >= 0),
+        first_made: Some(reported.first_timestamp).filter(|made| *made >= 0),
     };
     let [ready, locked, delayed, dead] = part.share_backlog.first_chunk::<4>()?;
     Some(Backlog {

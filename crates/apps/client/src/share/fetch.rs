@@ -113,7 +113,7 @@ impl ShareConsumer {
     ) -> ShareFetchRequest {
         let session = self.sessions.entry(node).or_default();
         let gone: Vec<Part> = session.parts.difference(&parts).copied().collect();
-        let mut said: BTreeMap<Part, Vec<AcknowledgementBatch>> = parts
+        let mut batches: BTreeMap<Part, Vec<AcknowledgementBatch>> = parts
             .difference(&session.parts)
             .map(|part| (*part, Vec::new()))
             .collect();
@@ -123,7 +123,7 @@ impl ShareConsumer {
                 last_offset,
                 acknowledge_types: vec![what],
             };
-            said.insert(*part, runs(offsets).into_iter().map(batch).collect());
+            batches.insert(*part, runs(offsets).into_iter().map(batch).collect());
         }
         session.parts = parts;
         let topic = |(topic_id, partitions): (Uuid, Vec<(i32, Vec<AcknowledgementBatch>)>)| {
@@ -154,7 +154,7 @@ impl ShareConsumer {
             batch_size: self.config.poll_records_max,
             share_acquire_mode: i8::from(self.config.is_strict),
             is_renew_ack: false,
-            topics: by_topic(said).into_iter().map(topic).collect(),
+            topics: by_topic(batches).into_iter().map(topic).collect(),
             forgotten_topics_data: forgotten.collect(),
         }
     }
@@ -330,10 +330,10 @@ impl ShareConsumer {
                 self.ready.extend(kept.filter(|_| result.is_ok()));
             }
             let name = self.client.name_of_topic(part.0).cloned();
-            let said = offsets.into_iter().filter(|(_, w)| *w != Acknowledge::Gap);
+            let acknowledged = offsets.into_iter().filter(|(_, w)| *w != Acknowledge::Gap);
             let settled = Settled {
                 place: (name.unwrap_or_default(), part.1),
-                offsets: said.collect(),
+                offsets: acknowledged.collect(),
                 result,
             };
             if !settled.offsets.is_empty() {

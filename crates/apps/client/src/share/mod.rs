@@ -30,7 +30,7 @@ use fetch::Session;
 use member::Membership;
 
 /// A missing topic is reported after this many metadata responses: before that, the broker may be creating it.
-const MISSING_TOLD_AT: u32 = 3;
+const MISSING_REPORTED_AT: u32 = 3;
 
 /// An acquired record, held until it is acknowledged or its lock expires.
 #[derive(Clone, Debug)]
@@ -266,7 +266,7 @@ impl ShareConsumer {
                 Err(error) if !error.is_retriable() => return Err(error),
                 Err(_) => {
                     self.missed += 1;
-                    if self.missed == MISSING_TOLD_AT {
+                    if self.missed == MISSING_REPORTED_AT {
                         let reason = format!("There is no topic {name}");
                         self.client.report(&Error::NotKnown(reason));
                     }

@@ -31,7 +31,7 @@ const APIS: &[(ApiKey, i16)] = &[
 struct Vanishing {
     vanished: AtomicBool,
     /// The number of requests received on dead connections.
-    unheard: AtomicUsize,
+    ignored: AtomicUsize,
 }
 
 impl Vanishing {
@@ -42,7 +42,7 @@ impl Vanishing {
                 self.vanished.store(true, Ordering::Relaxed);
             }
             if !comes_later && self.vanished.load(Ordering::Relaxed) {
-                self.unheard.fetch_add(1, Ordering::Relaxed);
+                self.ignored.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
             match api {
@@ -125,5 +125,5 @@ fn the_consumer_reconnects_after_a_single_request_timeout() {
         next.expect("it goes on").expect("there is a record")
     });
     assert_eq!(read.value.as_deref(), Some(&b"here again"[..]));
-    assert_eq!(broker.unheard.load(Ordering::Relaxed), 1);
+    assert_eq!(broker.ignored.load(Ordering::Relaxed), 1);
 }

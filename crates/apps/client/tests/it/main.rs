@@ -27,7 +27,7 @@ struct World {
 }
 
 impl World {
-    fn say(&mut self, line: &str) -> String {
+    fn execute(&mut self, line: &str) -> String {
         let command = Command::parse(line);
         match command.name() {
             "topic" => {
@@ -93,6 +93,6 @@ fn assignors_distribute_partitions() {
         "cooperative_sticky.txt",
     ] {
         let mut world = World::default();
-        check(file, |line| world.say(line));
+        check(file, |line| world.execute(line));
     }
 }

@@ -172,7 +172,7 @@ async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, Trouble> {
             .call(&request)
             .await?;
         let mut responses = response.responses.iter();
-        responses.try_for_each(|told| Error::check(told.error_code, told.error_message.as_deref()))
+        responses.try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
     };
     visit.client.retry("incrementalAlterConfigs", alter).await?;
     let done = if resets {

@@ -62,7 +62,7 @@ async fn delete(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
         }
         let response = connection.call(&request).await?;
         let mut responses = response.responses.iter();
-        responses.try_for_each(|told| Error::check(told.error_code, told.error_message.as_deref()))
+        responses.try_for_each(|result| Error::check(result.error_code, result.error_message.as_deref()))
     };
     visit
         .client

@@ -79,10 +79,10 @@ impl Browser {
             body.len()
         );
         stream.write_all(request.as_bytes()).expect("sent");
-        let mut said = Vec::new();
-        stream.read_to_end(&mut said).expect("a whole answer");
-        let said = String::from_utf8(said).expect("text");
-        let (head, text) = said.split_once("\r\n\r\n").expect("a head");
+        let mut received = Vec::new();
+        stream.read_to_end(&mut received).expect("a whole answer");
+        let received = String::from_utf8(received).expect("text");
+        let (head, text) = received.split_once("\r\n\r\n").expect("a head");
         let status = head[9..12].parse().expect("a status");
         let is_in_pieces = head.to_lowercase().contains("transfer-encoding: chunked");
         let text = if is_in_pieces {

@@ -57,13 +57,13 @@ impl Node {
         )
         .expect("formatted");
         let (stop, stopped) = oneshot::channel();
-        let (say, told) = channel();
+        let (ready_sender, ready_receiver) = channel();
         let thread = std::thread::spawn(move || {
-            let ready = move |ready: &Ready| say.send(ready.clone()).expect("the test is waiting");
+            let ready = move |ready: &Ready| ready_sender.send(ready.clone()).expect("the test is waiting");
             let loggers = Loggers::new("error".into(), Box::new(|_| {}));
             milena_node::run(config, ready, Some(stopped), loggers).expect("it ran");
         });
-        let ready = told.recv().expect("it is ready");
+        let ready = ready_receiver.recv().expect("it is ready");
         let mut node = Node {
             properties,
             own: own(&ready),
@@ -127,7 +127,7 @@ fn config(properties: &Properties) -> NodeConfig {
 fn own(ready: &Ready) -> Vec<Own> {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     listeners
-        .map(|(told, (name, host, port))| Own::new(name, told, (host, *port)))
+        .map(|(advertised, (name, host, port))| Own::new(name, advertised, (host, *port)))
         .collect()
 }
 

@@ -9,7 +9,7 @@ use milena_base::acl::{
 };
 
 use crate::options::Options;
-use crate::say::Stop;
+use crate::output::Stop;
 
 /// A resource pattern: one resource, or all with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

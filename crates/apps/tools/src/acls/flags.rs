@@ -1,7 +1,7 @@
 //! The flags of `kafka-acls`, and which of them can be combined.
 
 use crate::options::{BOOTSTRAP_SERVER, Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 /// A flag with principals or hosts as its value.
 const fn of(name: &'static str, help: &'static str) -> Flag {
@@ -50,7 +50,7 @@ pub const SPEC: Spec = Spec {
     ],
 };
 
-const SAYS_WHOM: [&str; 4] = [
+const PRINCIPAL_AND_HOST_FLAGS: [&str; 4] = [
     "allow-host",
     "allow-principal",
     "deny-host",
@@ -60,7 +60,7 @@ const NOT_OF_A_ROLE: [&str; 3] = ["operation", "deny-principal", "deny-host"];
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     let usage = |wrong: bool, text: &str| {
         if wrong {
             Err(Stop::Usage(text.into()))
@@ -77,7 +77,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
         "Command must include exactly one action: --list, --add, --remove. ",
     )?;
     let mut not_listed = vec!["producer", "consumer"];
-    not_listed.extend(SAYS_WHOM);
+    not_listed.extend(PRINCIPAL_AND_HOST_FLAGS);
     options.exclude("list", &not_listed).map_err(Stop::Usage)?;
     for role in ["producer", "consumer"] {
         options.exclude(role, &NOT_OF_A_ROLE).map_err(Stop::Usage)?;

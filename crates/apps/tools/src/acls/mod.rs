@@ -15,12 +15,12 @@ use milena_protocol::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
 
 use crate::connect;
 use crate::options::Options;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use flags::SPEC;
 use bindings::{Acls, Entry, Pattern};
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -42,7 +42,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 }
 
 fn shown(error: Error) -> Stop {
-    Stop::Message(say::with_exception(&error))
+    Stop::Message(output::with_exception(&error))
 }
 
 fn client(options: &Options) -> Result<Client, Stop> {
@@ -107,7 +107,7 @@ async fn add(mut client: Client, acls: Acls) -> Result<(), Error> {
             lines(&entries)
         ));
         if let Some(warning) = milena_auth::pattern_warning(pattern.pattern_type, &pattern.name) {
-            say::log("WARN", warning, "kafka-acls");
+            output::log("WARN", warning, "kafka-acls");
         }
         let creation = |entry: &Entry| AclCreation {
             resource_type: pattern.resource_type.code(),

@@ -13,7 +13,7 @@ use milena_client::Client;
 use crate::connect;
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value};
 use crate::progress;
-use crate::say::{Stop, err, out};
+use crate::output::{Stop, err, out};
 
 const FAILED: i32 = 1;
 const WRONG_USAGE: i32 = 2;

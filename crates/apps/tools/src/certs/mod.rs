@@ -10,7 +10,7 @@ use milena_config::{Endpoint, NodeConfig, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, ServerTls, Stores};
 
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Spec};
-use crate::say::{self, Stop, err, out};
+use crate::output::{self, Stop, err, out};
 use crate::{connect, pretty, settings};
 
 const DAY_SECONDS: i64 = 86_400;
@@ -33,7 +33,7 @@ struct ListenerCertificates {
 
 /// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
-    say::finish(&SPEC, run(args))
+    output::finish(&SPEC, run(args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -41,7 +41,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         [path] if !path.starts_with('-') => of_file(path)?,
         _ => {
             let options = SPEC.parse(args)?;
-            say::own_help(&options)?;
+            output::own_help(&options)?;
             options.refuse_operands()?;
             if !options.has("bootstrap-server") {
                 return Err(Stop::Usage(SPEC.about.into()));

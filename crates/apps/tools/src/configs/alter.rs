@@ -9,7 +9,7 @@ use super::flags::Entities;
 use super::pairs::{self, Added};
 use super::{Failure, quotas, resources};
 use crate::options::Options;
-use crate::say::out;
+use crate::output::out;
 
 const CLIENT_QUOTAS: [&str; 4] = [
     "consumer_byte_rate",
@@ -183,7 +183,7 @@ async fn alter_client(
     if let Some(warning) =
         milena_auth::scram_name_warning(&entities.names[0]).filter(|_| !set.is_empty())
     {
-        crate::say::log("WARN", warning, "kafka-configs");
+        crate::output::log("WARN", warning, "kafka-configs");
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use super::flags::Entities;
 use super::{Failure, quotas, resources};
 use crate::exceptions::exception;
 use crate::options::Options;
-use crate::say::out;
+use crate::output::out;
 
 const SOURCES: [&str; 9] = [
     "UNKNOWN",
@@ -138,8 +138,8 @@ async fn describe_quotas(client: &mut Client, entities: &Entities) -> Result<(),
     if of_clients || of_ips || of_default {
         return Ok(());
     }
-    for (user, told) in users::credentials(client, &entities.names).await? {
-        match told {
+    for (user, result) in users::credentials(client, &entities.names).await? {
+        match result {
             Ok(infos) => out(credential_line(&user, &infos)),
             Err(error) => {
                 let class = error.code().map(exception).unwrap_or_default();

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use crate::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 /// The entity types, in Kafka's order.
 pub const TYPES: [&str; 8] = [
@@ -164,7 +164,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     if options.is_empty() {
         return Err(Stop::Usage(SPEC.about.to_string()));
     }
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     if options.count_of(&["alter", "describe"]) != 1 {
         let text = "Command must include exactly one action: --describe, --alter";
         return Err(Stop::Usage(text.into()));

@@ -15,10 +15,10 @@ use milena_client::{Client, Error};
 use self::flags::Entities;
 use crate::connect;
 use crate::options::Options;
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 /// Why the command failed.
@@ -66,7 +66,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Err(Failure::Failed(error)) => Err(Stop::Message(format!(
             "Error while executing config command with args '{}'\njava.util.concurrent.ExecutionException: {}",
             shown(args),
-            say::with_exception(&error)
+            output::with_exception(&error)
         ))),
     }
 }

@@ -6,7 +6,7 @@ use milena_client::consumer::Start;
 
 use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const DEFAULT_FORMATTER: &str = "org.apache.kafka.tools.consumer.DefaultMessageFormatter";
 
@@ -51,7 +51,7 @@ key.deserializer, value.deserializer, headers.deserializer: one of Kafka's class
 
 /// Kafka's checks and warnings, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     let usage = |message: &str| Err(Stop::Usage(message.to_string()));
     if options.count_of(&["topic", "include"]) != 1 {
         return usage("Exactly one of the following arguments is required: [topic], [include]");

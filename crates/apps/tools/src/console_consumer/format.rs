@@ -10,7 +10,7 @@ use milena_records::TimestampType;
 
 use super::flags::DEFAULT_FORMATTER;
 use crate::connect::Properties;
-use crate::say;
+use crate::output;
 use crate::transactions::with_state_name;
 
 /// Kafka's formatters.
@@ -102,7 +102,7 @@ impl Formatter {
                 let time = time_of(record).map_or(String::new(), |time| time + ", ");
                 let (key, value) = (text(&record.key), text(&record.value));
                 let line = format_args!("{time}key:{key}, value:{value}");
-                say::log(
+                output::log(
                     "INFO",
                     line,
                     "org.apache.kafka.tools.consumer.LoggingMessageFormatter",
@@ -239,7 +239,7 @@ impl Form {
             "BooleanDeserializer" => Form::Bool,
             "UUIDDeserializer" => Form::Uuid,
             _ => {
-                say::log(
+                output::log(
                     "ERROR",
                     format_args!("Unable to instantiate a deserializer from {class}"),
                     "org.apache.kafka.tools.consumer.DefaultMessageFormatter",

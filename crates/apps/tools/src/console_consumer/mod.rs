@@ -20,7 +20,7 @@ use self::format::Formatter;
 use crate::connect;
 use crate::filter::NameFilter;
 use crate::options::Options;
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 use crate::schemas;
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
@@ -28,7 +28,7 @@ const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 const OUTPUT_BYTES: usize = 64 * 1024;
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 /// The conditions under which the tool exits.
@@ -60,8 +60,8 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         skip_errors: options.has("skip-message-on-error"),
     };
     let config_error = |error: Error| {
-        let error = say::with_exception(&error);
-        say::log(
+        let error = output::with_exception(&error);
+        output::log(
             "ERROR",
             format_args!("Unknown error when running consumer: {error}"),
             LOGGER,
@@ -80,7 +80,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Ok::<i32, Stop>(consume(consumer, printer, &limits).await)
     })?;
     if options.has("enable-systest-events") {
-        say::out("shutdown_complete\n");
+        output::out("shutdown_complete\n");
     }
     Ok(status)
 }
@@ -146,18 +146,18 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
         Ended::Enough => 0,
         Ended::Signal(number) => 128 + number,
         Ended::OutputClosed => {
-            say::err(format_args!(
+            output::err(format_args!(
                 "Unable to write to standard out, closing consumer.\n"
             ));
             0
         }
         Ended::Failed(reason) => {
-            say::log(
+            output::log(
                 "ERROR",
                 "Error processing message, terminating consumer process: ",
                 LOGGER,
             );
-            say::err(format_args!("{reason}\n"));
+            output::err(format_args!("{reason}\n"));
             0
         }
         Ended::Unreadable(reason) => {
@@ -166,12 +166,12 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
         }
     };
     if let Err(error) = consumer.close().await {
-        say::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
+        output::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
     }
-    say::err(format_args!("Processed a total of {count} messages\n"));
+    output::err(format_args!("Processed a total of {count} messages\n"));
     if let Some(reason) = unreadable {
-        say::log("ERROR", "Unknown error when running consumer: ", LOGGER);
-        say::err(format_args!("{reason}\n"));
+        output::log("ERROR", "Unknown error when running consumer: ", LOGGER);
+        output::err(format_args!("{reason}\n"));
     }
     status
 }
@@ -206,14 +206,14 @@ async fn one(
         // Poll briefly, so that a signal is handled promptly.
         let poll_deadline = Instant::now() + Duration::from_millis(100);
         let until = deadline.map_or(poll_deadline, |deadline| deadline.min(poll_deadline));
-        let failed = |error: Error| Ended::Failed(say::with_exception(&error));
+        let failed = |error: Error| Ended::Failed(output::with_exception(&error));
         if let Some(record) = consumer.next(until).await.map_err(failed)? {
             return match printer.write(record, out).await {
                 Ok(()) => Ok(()),
                 Err(reason) if limits.skip_errors => {
                     let what =
                         format_args!("Error processing message, skipping this message: {reason}");
-                    say::log("ERROR", what, LOGGER);
+                    output::log("ERROR", what, LOGGER);
                     Ok(())
                 }
                 Err(reason) => Err(Ended::Unreadable(reason)),
@@ -242,7 +242,7 @@ pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
 /// output (as with `head`).
 pub(crate) struct Events {
     signals: Vec<(i32, Signal)>,
-    reader: say::Reader,
+    reader: output::Reader,
 }
 
 impl Events {
@@ -251,7 +251,7 @@ impl Events {
         let listen = |kind: SignalKind| Some((kind.as_raw_value(), signal(kind).ok()?));
         Events {
             signals: kinds.into_iter().filter_map(listen).collect(),
-            reader: say::Reader::new(),
+            reader: output::Reader::new(),
         }
     }
 

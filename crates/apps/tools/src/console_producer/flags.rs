@@ -2,7 +2,7 @@
 
 use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const LINE_READER: &str = "org.apache.kafka.tools.LineMessageReader";
 
@@ -138,7 +138,7 @@ With headers and keys, a line is h1:v1,h2:v2\\tkey\\tvalue.";
 
 /// Kafka's checks and warnings, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options.require(&["topic"]).map_err(Stop::Usage)?;
     for (new, old) in PAIRS {
         if options.has(new) && options.has(old) {

@@ -16,7 +16,7 @@ use self::lines::{LineCutter, LineReader};
 use crate::connect;
 use crate::failed_records::FailedRecords;
 use crate::options::Options;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::schemas::{self, Encoder};
 
 const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCallback";
@@ -24,13 +24,13 @@ const LOGGER: &str = "org.apache.kafka.clients.producer.internals.ErrorLoggingCa
 const LINES_WAITING_MAX: usize = 1024;
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args).map_err(Stop::Usage)?;
     flags::check(&options)?;
-    let config_error = |error: Error| Stop::Message(say::with_exception(&error));
+    let config_error = |error: Error| Stop::Message(output::with_exception(&error));
     let properties = flags::producer_properties(&options)?;
     let topic = options.value("topic")?.unwrap_or_default().to_string();
     known_reader(&options)?;
@@ -177,7 +177,7 @@ fn encoded(
 }
 
 fn stop(error: Error) -> Stop {
-    Stop::Message(say::with_exception(&error))
+    Stop::Message(output::with_exception(&error))
 }
 
 impl Sending {
@@ -241,22 +241,22 @@ impl Sending {
     /// Reports a record that was not written.
     fn report(&mut self, failed: Failed) {
         let Failed { topic, error, .. } = failed;
-        let reason = say::with_exception(&error);
+        let reason = output::with_exception(&error);
         if !self.failed.add(&reason) && !self.is_interactive {
             return;
         }
         let bytes = |size: Option<usize>| size.map_or("null".to_string(), |n| format!("{n} bytes"));
         let (key, value) = (bytes(failed.sizes.key), bytes(failed.sizes.value));
-        say::log(
+        output::log(
             "ERROR",
             format_args!(
                 "Error when sending message to topic {topic} with key: {key}, value: {value} with error:"
             ),
             LOGGER,
         );
-        say::err(format_args!("{reason}\n"));
+        output::err(format_args!("{reason}\n"));
         if error.code() == Some(ErrorCode::UnknownTopicOrPartition) {
-            say::err(format_args!(
+            output::err(format_args!(
                 "Create the topic first, or enable auto.create.topics.enable on the brokers.\n"
             ));
         }

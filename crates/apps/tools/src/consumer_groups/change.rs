@@ -11,7 +11,7 @@ use milena_protocol::Str;
 use super::{collect, is_gone};
 use crate::options::Options;
 use crate::reset_offsets::{self, Failure, Plan, STRATEGIES, Strategy, csv};
-use crate::say::{self, out};
+use crate::output::{self, out};
 
 /// The partitions whose offsets are reset.
 enum Scope {
@@ -191,7 +191,7 @@ fn headline(group: &str, error: Option<&Error>) -> String {
             | Code::NonEmptyGroup,
         ) => format!("\nError: {error}\n"),
         Some(code) => format!("\nError: Encountered some unknown error: {}\n", code.name()),
-        None => format!("\nError: {}\n", say::with_exception(error)),
+        None => format!("\nError: {}\n", output::with_exception(error)),
     }
 }
 
@@ -210,7 +210,7 @@ pub fn deleted(results: &BTreeMap<TopicPartition, Result<(), Error>>) -> String 
         };
         let status = match result {
             Ok(()) => "Successful".into(),
-            Err(error) => format!("Error: {}", say::with_exception(error)),
+            Err(error) => format!("Error: {}", output::with_exception(error)),
         };
         row(topic, &partition, &status);
     }

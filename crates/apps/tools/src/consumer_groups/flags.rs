@@ -2,7 +2,7 @@
 
 use crate::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
 use crate::reset_offsets::STRATEGIES;
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 const ACTIONS: [&str; 6] = [
     "list",
@@ -52,7 +52,7 @@ pub const SPEC: Spec = Spec {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     let usage = |message: String| Err(Stop::Usage(message));
     if !options.has("validate-regex") {
         options
@@ -110,7 +110,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 
 fn check_reset(options: &Options) -> Result<(), Stop> {
     match options.count_of(&["dry-run", "execute"]) {
-        0 => say::err(format_args!(
+        0 => output::err(format_args!(
             "WARN: No action will be performed as the --execute option is missing. From version 5.0 on, --dry-run or --execute is required.\n"
         )),
         1 => {}

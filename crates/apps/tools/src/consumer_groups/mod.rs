@@ -16,10 +16,10 @@ use self::tables::Table;
 use crate::connect;
 use crate::options::Options;
 use crate::reset_offsets::Failure;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -52,17 +52,17 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         out(format_args!(
             "\nError: Executing consumer group command failed due to {message}\n"
         ));
-        say::err(format_args!("{thrown}\n"));
+        output::err(format_args!("{thrown}\n"));
         Ok(i32::from(changes))
     };
     match done {
         Ok(done) => Ok(i32::from(changes && !done)),
         Err(Trouble::Call(error)) => {
-            let shown = say::with_exception(&error);
+            let shown = output::with_exception(&error);
             failed(shown.clone(), shown)
         }
         Err(Trouble::Reset(Failure::Usage(message))) => Err(Stop::Usage(message)),
-        Err(Trouble::Reset(Failure::Said { message, thrown })) => failed(message, thrown),
+        Err(Trouble::Reset(Failure::Exception { message, thrown })) => failed(message, thrown),
     }
 }
 
@@ -198,7 +198,7 @@ async fn describe(client: &mut Client, options: &Options, groups: &[String]) -> 
 fn print(table: Table) {
     match &table.notice {
         Some(notice) if table.is_error => out(format_args!("\nError: {notice}\n")),
-        Some(notice) => say::err(format_args!("\n{notice}\n")),
+        Some(notice) => output::err(format_args!("\n{notice}\n")),
         None => {}
     }
     if !table.text.is_empty() {
@@ -227,7 +227,7 @@ async fn delete(client: &mut Client, groups: &[String]) -> bool {
                 all_gone &= is_gone(&error);
                 failed.push(format!(
                     "* Group '{id}' could not be deleted due to: {}",
-                    say::with_exception(&error)
+                    output::with_exception(&error)
                 ));
             }
         }

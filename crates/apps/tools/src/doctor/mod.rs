@@ -18,7 +18,7 @@ use milena_config::{NodeConfig, SecurityProtocol};
 
 use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, COMMAND_CONFIG, Flag, HELP, Options, Spec, switch, value};
-use crate::say::{self, Stop, err, out};
+use crate::output::{self, Stop, err, out};
 use crate::settings;
 use checks::ports::local_host;
 use cluster::Settings;
@@ -244,7 +244,7 @@ fn check_cluster(
             .map(|path| format!(" --command-config {path}"))
             .unwrap_or_default();
         let options = format!("--bootstrap-server {}{login}", cluster.bootstrap);
-        health::command_line(&say::command(tool), &options, arguments)
+        health::command_line(&output::command(tool), &options, arguments)
     };
     checks::of_cluster(&cluster, &command, report);
     if let Some(path) = node_file {

@@ -14,7 +14,7 @@ use super::decode::{Decoder, control};
 use super::indexes::Findings;
 use super::{absolute, base_offset, with_path};
 use crate::progress::Progress;
-use crate::say::{self, out};
+use crate::output::{self, out};
 
 /// The first bytes of a batch, with its length and format.
 const PREFIX_BYTES: usize = LOG_OVERHEAD_BYTES + 5;
@@ -97,7 +97,7 @@ impl Dump {
                 Ok(Some(batch)) => batch,
                 Ok(None) => break,
                 Err(reason) => {
-                    say::err(format_args!(
+                    output::err(format_args!(
                         "{}\n",
                         with_path(path, format_args!("at position {position}: {reason}"))
                     ));
@@ -136,7 +136,7 @@ impl Dump {
         while let Some(read) = next_with_names(&mut scan) {
             let (outline, names) = match read {
                 Ok(read) => read,
-                Err(error) => return say::err(format_args!("{}\n", with_path(path, error))),
+                Err(error) => return output::err(format_args!("{}\n", with_path(path, error))),
             };
             let offset = outline.offset.0;
             if let Some(last) = last_offset.filter(|last| offset != last + 1) {

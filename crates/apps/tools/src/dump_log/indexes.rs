@@ -11,7 +11,7 @@ use milena_log::{
 
 use super::batches::Batches;
 use super::{absolute, base_offset, read, sibling, with_path};
-use crate::say::{self, out};
+use crate::output::{self, out};
 
 /// The errors of each file, which are printed at the end.
 #[derive(Debug, Default)]
@@ -209,7 +209,7 @@ pub fn producers(file: &Path) -> Result<(), String> {
     let entries = match parse_snapshot(&read(file)?) {
         Ok(entries) => entries,
         Err(error) => {
-            say::err(format_args!("{}\n", with_path(file, error)));
+            output::err(format_args!("{}\n", with_path(file, error)));
             return Ok(());
         }
     };

@@ -12,15 +12,15 @@ use self::batches::Dump;
 use self::decode::Decoder;
 use self::indexes::Findings;
 use crate::options::Options;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = flags::SPEC.parse(args)?;
-    say::help_when_empty(&options)?;
+    output::help_when_empty(&options)?;
     options.require(&["files"]).map_err(Stop::Usage)?;
     let decoder = decoder(&options)?;
     let print_data = options.has("print-data-log") || decoder.is_special();
@@ -35,7 +35,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     for file in options.value("files")?.unwrap_or_default().split(',') {
         one(Path::new(file.trim()), &dump, &options, &mut findings)?;
     }
-    say::err(format_args!("{}", findings.text()));
+    output::err(format_args!("{}", findings.text()));
     Ok(0)
 }
 
@@ -51,7 +51,7 @@ fn one(file: &Path, dump: &Dump, options: &Options, findings: &mut Findings) -> 
         "snapshot" => indexes::producers(file),
         "txnindex" => indexes::transactions(file),
         _ => {
-            say::err(format_args!("Ignoring unknown file {}\n", file.display()));
+            output::err(format_args!("Ignoring unknown file {}\n", file.display()));
             Ok(())
         }
     }

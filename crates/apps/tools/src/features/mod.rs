@@ -10,7 +10,7 @@ use milena_protocol::ApiVersionsResponse;
 
 use self::update::{Update, parse_level};
 use crate::connect;
-use crate::say::{self, out};
+use crate::output::{self, out};
 use crate::storage;
 use crate::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Refused, Tool, arg, status};
 
@@ -119,7 +119,7 @@ pub fn main(args: Vec<String>) -> i32 {
         Err(Refused::Wrong(text)) => {
             // As in Kafka, without the usage and without a line break.
             let what = TOOL.sentence(&text);
-            say::err(format_args!(
+            output::err(format_args!(
                 "Command line error: {what}. Type --help for help."
             ));
             return 1;
@@ -136,7 +136,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
         "describe" => {
             let node = parsed.value("node-id").map(node_id).transpose()?;
             let done = crate::progress::run(describe(client, node));
-            done.map_err(|error| say::with_exception(&error))
+            done.map_err(|error| output::with_exception(&error))
         }
         "version-mapping" => {
             out(storage::version_mapping(parsed.value("release-version"))?);

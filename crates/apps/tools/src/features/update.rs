@@ -7,7 +7,7 @@ use milena_metadata::{FEATURES, METADATA_VERSION};
 use milena_protocol::update_features_request::FeatureUpdateKey;
 use milena_protocol::{Str, UpdateFeaturesRequest};
 
-use crate::say::out;
+use crate::output::out;
 use crate::storage::metadata_version;
 use crate::subcommands::Parsed;
 

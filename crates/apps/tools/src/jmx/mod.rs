@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::options::{COMMAND_CONFIG, Flag, HELP, Options, Spec, VERSION, switch, value};
 use crate::perf::consumer::date;
-use crate::say::{self, Stop, err, out};
+use crate::output::{self, Stop, err, out};
 use source::Source;
 
 /// The timeout for reaching the node and, with `--wait`, for all requested MBeans to appear.
@@ -73,7 +73,7 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, milena_client::run(run(&args)))
+    output::finish(&SPEC, milena_client::run(run(&args)))
 }
 
 /// Values by MBean and attribute, as `name:attribute`.
@@ -90,7 +90,7 @@ struct JmxQuery {
 
 async fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    say::help_or_version(&options)?;
+    output::help_or_version(&options)?;
     let jmx_query = JmxQuery::of(&options)?;
     let source = Source::of(&options, &jmx_query.names)?;
     let interval: i64 = options.number("reporting-interval")?.unwrap_or(2000);

@@ -9,7 +9,7 @@ use milena_client::{Client, Error, Target};
 use milena_protocol::{AddRaftVoterRequest, DescribeQuorumResponse};
 
 use self::controller::NewController;
-use crate::say::{self, out};
+use crate::output::{self, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 use crate::{cluster, connect};
 
@@ -98,7 +98,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
             return crate::progress::run(leaving.remove(client));
         }
     };
-    done.map_err(|error| say::with_exception(&error))
+    done.map_err(|error| output::with_exception(&error))
 }
 
 fn check_describe(parsed: &Parsed) -> Result<(), String> {
@@ -203,7 +203,7 @@ impl Leaving {
                 if self.unregister {
                     self.still_registered("remove KRaft voter", &error)
                 } else {
-                    say::with_exception(&error)
+                    output::with_exception(&error)
                 }
             })?;
         }
@@ -232,7 +232,7 @@ impl Leaving {
     }
 
     fn still_registered(&self, what: &str, error: &Error) -> String {
-        let (id, command) = (self.id, say::command("kafka-cluster"));
+        let (id, command) = (self.id, output::command("kafka-cluster"));
         format!(
             "Failed to {what} {id}: {error}. To unregister the controller from the cluster, run `{command} unregister-controller --id {id}`."
         )

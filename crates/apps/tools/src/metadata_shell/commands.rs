@@ -64,14 +64,14 @@ const COMMANDS: [Command; 10] = [
 
 /// The result of a command.
 pub enum Done {
-    Said(String),
+    Output(String),
     Exit,
 }
 
 impl Done {
     pub fn text(self) -> String {
         match self {
-            Done::Said(text) => text,
+            Done::Output(text) => text,
             Done::Exit => String::new(),
         }
     }
@@ -152,7 +152,7 @@ impl Shell {
     pub fn type_line(&mut self, line: &str) -> Done {
         let words = words(line);
         if words.is_empty() {
-            return Done::Said(String::new());
+            return Done::Output(String::new());
         }
         self.typed.push(line.to_owned());
         self.run(&words, true)
@@ -162,7 +162,7 @@ impl Shell {
     pub fn run(&mut self, words: &[String], interactive: bool) -> Done {
         let known = |command: &&Command| interactive || !command.shell_only;
         let Some((name, rest)) = words.split_first() else {
-            return Done::Said(String::new());
+            return Done::Output(String::new());
         };
         if !COMMANDS
             .iter()
@@ -175,11 +175,11 @@ impl Shell {
                 "invalid choice: '{name}' (choose from {})\n",
                 all.join(", ")
             );
-            return Done::Said(text);
+            return Done::Output(text);
         }
         let here = [".".to_owned()];
         let paths: &[String] = if rest.is_empty() { &here } else { rest };
-        Done::Said(match (&name[..], rest) {
+        Done::Output(match (&name[..], rest) {
             ("exit", _) => return Done::Exit,
             ("cat" | "tree" | "man", []) => "too few arguments\n".into(),
             ("cat", _) => self.cat(rest),

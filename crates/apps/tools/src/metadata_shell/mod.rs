@@ -17,7 +17,7 @@ use milena_records::{Limits, batches};
 use self::commands::{Done, Shell};
 use self::nodes::Node;
 use crate::perf::flat;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::subcommands::{Command, Tool, arg};
 
 pub const TOOL: Tool = Tool {
@@ -43,11 +43,11 @@ pub fn main(args: Vec<String>) -> i32 {
         Ok(()) => 0,
         Err(Stop::Status(status)) => status,
         Err(Stop::Usage(text)) => {
-            say::err(format_args!("{text}\n"));
+            output::err(format_args!("{text}\n"));
             1
         }
         Err(Stop::Message(text)) => {
-            say::err(format_args!("Unexpected error: {text}\n"));
+            output::err(format_args!("Unexpected error: {text}\n"));
             1
         }
     }
@@ -160,7 +160,7 @@ fn interactive(shell: &mut Shell) -> Result<(), Stop> {
         let line = line.map_err(|error| format!("standard input: {error}"))?;
         match shell.type_line(&line) {
             Done::Exit => return Ok(()),
-            Done::Said(text) => out(text),
+            Done::Output(text) => out(text),
         }
     }
 }

@@ -10,7 +10,7 @@ use milena_protocol::{
     AccessControlEntryRecord, DelegationTokenRecord, Str, UserScramCredentialRecord,
 };
 
-use crate::say;
+use crate::output;
 
 /// A directory or a file.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl Node {
     pub fn root(image: &Image) -> Node {
         let local = named([
             ("commitId", file("unknown")),
-            ("version", file(say::version())),
+            ("version", file(output::version())),
         ]);
         named([("image", of_image(image)), ("local", local)])
     }
@@ -104,7 +104,7 @@ fn of_image(image: &Image) -> Node {
 
 fn provenance(image: &Image) -> String {
     let last = &image.provenance;
-    let time = say::timestamp(last.timestamp.0)
+    let time = output::timestamp(last.timestamp.0)
         .replace(' ', "T")
         .replace(',', ".");
     // As in Java, trailing zeros are omitted.

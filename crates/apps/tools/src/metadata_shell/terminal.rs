@@ -8,7 +8,7 @@ use rustix::termios::{
 
 use super::commands::{Done, Shell};
 use super::editor::{Editor, Pressed, key};
-use crate::say::out;
+use crate::output::out;
 
 const PROMPT: &str = ">> ";
 /// The width if the terminal does not report it.
@@ -51,7 +51,7 @@ pub fn serve(shell: &mut Shell) {
         shell.columns = Some(columns());
         match shell.type_line(&line) {
             Done::Exit => return,
-            Done::Said(text) => out(text),
+            Done::Output(text) => out(text),
         }
     }
 }

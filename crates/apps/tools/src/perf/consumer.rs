@@ -10,7 +10,7 @@ use super::stop;
 use crate::connect::{self, Properties};
 use crate::filter::NameFilter;
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub const DATE_FORMAT: &str = "yyyy-MM-dd HH:mm:ss:SSS";
 
@@ -86,12 +86,12 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
@@ -180,7 +180,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let consumer = Consumer::new(client, config, subscription).map_err(stop)?;
         let metrics = measure(consumer, &plan).await?;
         if options.has("print-metrics") {
-            say::metrics(&metrics, &id);
+            output::metrics(&metrics, &id);
         }
         Ok::<(), Stop>(())
     })?;
@@ -246,7 +246,7 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
     let (start, started_ms) = (Instant::now(), milena_client::now_millis());
     let (mut all, mut window) = (Sum::default(), Sum::default());
     let mut joined: Option<Duration> = None;
-    let (mut last_record, mut window_start, mut join_told) = (start, start, Duration::ZERO);
+    let (mut last_record, mut window_start, mut join_reported) = (start, start, Duration::ZERO);
     while all.records < plan.records {
         if last_record.elapsed() > plan.timeout {
             out(format_args!(
@@ -270,8 +270,8 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
             if now - window_start < plan.interval {
                 continue;
             }
-            let join = joined.unwrap_or_default() - join_told;
-            join_told += join;
+            let join = joined.unwrap_or_default() - join_reported;
+            join_reported += join;
             if plan.detailed {
                 let when = date(&plan.date_format, milena_client::now_millis())?;
                 let lead = format!("{when}, 0");
@@ -316,7 +316,7 @@ fn progress(lead: &str, all: Sum, window: Sum, elapsed: Duration, joining: Durat
 
 /// Formats a time in UTC. It supports those letters of Java's `SimpleDateFormat` that stand for numbers.
 pub fn date(format: &str, millis: i64) -> Result<String, String> {
-    let stamp = say::timestamp(millis);
+    let stamp = output::timestamp(millis);
     let mut text = String::new();
     let mut rest = format;
     while let Some(letter) = rest.chars().next() {

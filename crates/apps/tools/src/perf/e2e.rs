@@ -13,7 +13,7 @@ use super::figures::percentile;
 use super::stop;
 use crate::connect::{self, Properties};
 use crate::options::{HELP, Options, Spec, VERSION, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::{offsets, topics};
 
 const POLL_MAX: Duration = Duration::from_secs(60);
@@ -92,7 +92,7 @@ const POSITIONS: [&str; 6] = [
 ];
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Converts positional arguments to flags.
@@ -117,7 +117,7 @@ fn named(args: &[String]) -> Result<Vec<String>, Stop> {
 
 /// Kafka's checks.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options.require(&POSITIONS[..5]).map_err(Stop::Usage)?;
     let acks = options.value("producer-acks")?.unwrap_or_default();
     match acks {

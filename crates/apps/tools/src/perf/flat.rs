@@ -1,7 +1,7 @@
 //! Parses command lines without subcommands as Kafka's tools do with argparse4j.
 
 use crate::connect::{self, Properties};
-use crate::say::{Stop, out};
+use crate::output::{Stop, out};
 use crate::subcommands::{Parsed, Refused, Tool};
 
 /// Parses a command line. The flags in `many` take all values up to the next flag.

@@ -14,8 +14,8 @@ pub(crate) mod verifiable_share_consumer;
 
 use milena_client::Error;
 
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 pub(crate) fn stop(error: Error) -> Stop {
-    Stop::Message(say::with_exception(&error))
+    Stop::Message(output::with_exception(&error))
 }

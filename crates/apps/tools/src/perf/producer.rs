@@ -12,7 +12,7 @@ use super::records::Records;
 use super::{flat, stop};
 use crate::connect;
 use crate::failed_records::FailedRecords;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -107,7 +107,7 @@ pub fn main(args: Vec<String>) -> i32 {
         Ok(()) => 0,
         Err(Stop::Status(status)) => status,
         Err(Stop::Message(text) | Stop::Usage(text)) => {
-            say::err(format_args!("{text}\n"));
+            output::err(format_args!("{text}\n"));
             1
         }
     }
@@ -210,7 +210,7 @@ fn run(args: &[String]) -> Result<(), Stop> {
         let producer = Producer::new(client, config).with_receipts();
         let (metrics, failed) = measure(producer, plan).await?;
         if parsed.has("print-metrics") {
-            say::metrics(&metrics, &id);
+            output::metrics(&metrics, &id);
         }
         failed.result()
     })
@@ -238,9 +238,9 @@ struct Measured {
 
 impl Measured {
     fn lose(&mut self, error: &Error) {
-        let reason = say::with_exception(error);
+        let reason = output::with_exception(error);
         if self.failed.add(&reason) {
-            say::err(format_args!("{reason}\n"));
+            output::err(format_args!("{reason}\n"));
         }
     }
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::flat;
 use super::producer::TOOL;
 use crate::console_producer::lines::pieces;
-use crate::say::{Stop, out};
+use crate::output::{Stop, out};
 use crate::subcommands::Parsed;
 
 /// Generates records. The same seed gives the same records as with Kafka's tool.

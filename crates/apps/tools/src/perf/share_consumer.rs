@@ -12,7 +12,7 @@ use super::consumer::{DATE_FORMAT, date};
 use super::stop;
 use crate::connect::{self, Properties};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 /// The timeout for a member to leave its group on close.
 const CLOSE_LIMIT: Duration = Duration::from_millis(500);
@@ -45,12 +45,12 @@ pub const SPEC: Spec = Spec {
 };
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options
         .require(&["topic", "bootstrap-server"])
         .map_err(Stop::Usage)?;
@@ -182,7 +182,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     out(line(&all)? + "\n");
     if options.has("print-metrics") {
         for (read, id) in results.iter().zip(&ids) {
-            say::metrics(&read.metrics, id);
+            output::metrics(&read.metrics, id);
         }
     }
     Ok(0)
@@ -194,7 +194,7 @@ async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Read
     let client = ClientConfig::new(properties).map_err(stop)?;
     let client = Client::new(client, connect::seed()).with_notice(connect::warn);
     let mut consumer = ShareConsumer::new(client, config, vec![plan.topic.clone()]);
-    let (mut all, mut told) = (Read::default(), Read::default());
+    let (mut all, mut reported) = (Read::default(), Read::default());
     let (mut last_record, mut last_line) = (Instant::now(), (Instant::now(), now_millis()));
     while plan.read.load(Ordering::Relaxed) < plan.records && last_record.elapsed() <= plan.timeout
     {
@@ -213,14 +213,14 @@ async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Read
         let now = (Instant::now(), now_millis());
         if plan.detailed {
             let window = Read {
-                records: all.records - told.records,
-                bytes: all.bytes - told.bytes,
+                records: all.records - reported.records,
+                bytes: all.bytes - reported.bytes,
                 metrics: Vec::new(),
             };
             let line = line(&plan.date_format, (last_line.1, now.1), &all, &window)?;
             out(format_args!("{line} for share consumer {at}\n"));
         }
-        (told, last_line) = (all.clone(), now);
+        (reported, last_line) = (all.clone(), now);
     }
     consumer.commit().await.map_err(stop)?;
     all.metrics = consumer.metrics();

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{flat, json, stop};
 use crate::connect;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
 /// How long the current poll may still take after a signal.
@@ -90,7 +90,7 @@ pub fn main(args: Vec<String>) -> i32 {
         Ok(()) => 0,
         Err(Stop::Status(status)) => status,
         Err(Stop::Message(text) | Stop::Usage(text)) => {
-            say::err(format_args!("{text}\n"));
+            output::err(format_args!("{text}\n"));
             1
         }
     }
@@ -163,8 +163,8 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
-    let reader = say::Reader::new();
-    say_line("startup_complete", &[]);
+    let reader = output::Reader::new();
+    print_event("startup_complete", &[]);
     let mut assigned = BTreeSet::new();
     let mut left = plan.count;
     let mut stopped = false;
@@ -194,26 +194,26 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
         let next = print_batch(&batch, plan.verbose);
         if plan.commits {
             let result = consumer.commit().await;
-            tell_commit(&next, &result);
+            print_commit(&next, &result);
         }
     }
     if stopped {
-        say_line("shutdown_requested", &[]);
+        print_event("shutdown_requested", &[]);
     }
     let closed = consumer.close_within(plan.close_limit).await;
     closed.map_err(stop)?;
-    say_line(
+    print_event(
         "partitions_revoked",
         &[("partitions", partitions(&assigned))],
     );
-    say_line("shutdown_complete", &[]);
+    print_event("shutdown_complete", &[]);
     if !stopped {
-        say_line("shutdown_requested", &[]);
+        print_event("shutdown_requested", &[]);
     }
     Ok(())
 }
 
-fn say_line(name: &str, members: &[(&str, String)]) {
+fn print_event(name: &str, members: &[(&str, String)]) {
     out(json::line(milena_client::now_millis(), name, members));
 }
 
@@ -223,7 +223,7 @@ fn print_assignment(known: &mut BTreeSet<TopicPartition>, now: BTreeSet<TopicPar
     let came: BTreeSet<TopicPartition> = now.difference(known).cloned().collect();
     for (name, changed) in [("partitions_revoked", gone), ("partitions_assigned", came)] {
         if !changed.is_empty() {
-            say_line(name, &[("partitions", partitions(&changed))]);
+            print_event(name, &[("partitions", partitions(&changed))]);
         }
     }
     *known = now;
@@ -270,20 +270,20 @@ fn print_batch(batch: &[ConsumerRecord], verbose: bool) -> BTreeMap<TopicPartiti
             ("partition", record.partition.to_string()),
             ("offset", record.offset.to_string()),
         ];
-        say_line("record_data", &members);
+        print_event("record_data", &members);
     }
     let members = [
         ("count", batch.len().to_string()),
         ("partitions", format!("[{}]", listed.join(","))),
     ];
-    say_line("records_consumed", &members);
+    print_event("records_consumed", &members);
     ranges
         .into_iter()
         .map(|(at, (_, _, max))| (at, max + 1))
         .collect()
 }
 
-fn tell_commit(next: &BTreeMap<TopicPartition, i64>, result: &Result<(), Error>) {
+fn print_commit(next: &BTreeMap<TopicPartition, i64>, result: &Result<(), Error>) {
     let listed = next.iter();
     let listed = listed.map(|(at, offset)| format!("{{{},\"offset\":{offset}}}", tp(at)));
     let listed: Vec<String> = listed.collect();
@@ -292,5 +292,5 @@ fn tell_commit(next: &BTreeMap<TopicPartition, i64>, result: &Result<(), Error>)
         members.push(("error", json::text(&error.to_string())));
     }
     members.push(("success", result.is_ok().to_string()));
-    say_line("offsets_committed", &members);
+    print_event("offsets_committed", &members);
 }

@@ -10,7 +10,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{flat, json, stop};
 use crate::connect;
 use crate::exceptions::exception;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -70,7 +70,7 @@ pub fn main(args: Vec<String>) -> i32 {
         Ok(()) => 0,
         Err(Stop::Status(status)) => status,
         Err(Stop::Message(text) | Stop::Usage(text)) => {
-            say::err(format_args!("{text}\n"));
+            output::err(format_args!("{text}\n"));
             1
         }
     }
@@ -157,7 +157,7 @@ impl Plan {
 }
 
 /// Prints the results of records. Returns how many were written.
-fn tell(producer: &mut Producer, plan: &Plan) -> u64 {
+fn print_results(producer: &mut Producer, plan: &Plan) -> u64 {
     let mut acked = 0;
     for written in producer.take_written() {
         for (more, (at, _)) in (0..).zip(written.records) {
@@ -230,10 +230,10 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
             sent = at + 1;
             out(plan.failed(at, &error));
         }
-        acked += tell(&mut producer, plan);
+        acked += print_results(&mut producer, plan);
     }
     producer.flush().await.map_err(stop)?;
-    acked += tell(&mut producer, plan);
+    acked += print_results(&mut producer, plan);
     out(json::line(
         milena_client::now_millis(),
         "shutdown_complete",
@@ -253,6 +253,6 @@ async fn produce(mut producer: Producer, plan: &Plan) -> Result<(), Stop> {
     ));
     match sent - acked {
         0 => Ok(()),
-        lost => Err(Stop::Message(say::lost(lost))),
+        lost => Err(Stop::Message(output::lost(lost))),
     }
 }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::{flat, json, stop};
 use crate::connect;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
 /// How long a poll may still take after a signal.
@@ -74,7 +74,7 @@ pub fn main(args: Vec<String>) -> i32 {
         Ok(()) => 0,
         Err(Stop::Status(status)) => status,
         Err(Stop::Message(text) | Stop::Usage(text)) => {
-            say::err(format_args!("{text}\n"));
+            output::err(format_args!("{text}\n"));
             1
         }
     }
@@ -111,11 +111,11 @@ fn run(args: &[String]) -> Result<(), Stop> {
     let mut client = Client::new(client, connect::seed()).with_notice(connect::warn);
     let topic = Str::copy(parsed.value("topic").unwrap_or_default());
     milena_client::run(async move {
-        say_line("startup_complete", &[]);
+        print_event("startup_complete", &[]);
         if let Some(reset) = plan.reset {
             set_reset(&mut client, &config.group_id, reset).await?;
             let members = [("offsetResetStrategy", json::text(reset))];
-            say_line("offset_reset_strategy_set", &members);
+            print_event("offset_reset_strategy_set", &members);
         }
         consume(ShareConsumer::new(client, config, vec![topic]), &plan).await
     })
@@ -193,7 +193,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
-    let reader = say::Reader::new();
+    let reader = output::Reader::new();
     let mut positions = PatternPositions::new();
     let mut acknowledged = 0;
     let mut stopped = false;
@@ -223,14 +223,14 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
         acknowledged += print_settled(&consumer.settled(), plan);
     }
     if stopped {
-        say_line("shutdown_requested", &[]);
+        print_event("shutdown_requested", &[]);
     }
     let closed = consumer.close(CLOSE_LIMIT).await;
     print_settled(&consumer.settled(), plan);
     closed.map_err(stop)?;
-    say_line("shutdown_complete", &[]);
+    print_event("shutdown_complete", &[]);
     if !stopped {
-        say_line("shutdown_requested", &[]);
+        print_event("shutdown_requested", &[]);
     }
     Ok(())
 }
@@ -255,7 +255,7 @@ fn acknowledge(
     }
 }
 
-fn say_line(name: &str, members: &[(&str, String)]) {
+fn print_event(name: &str, members: &[(&str, String)]) {
     out(json::line(milena_client::now_millis(), name, members));
 }
 
@@ -293,7 +293,7 @@ fn print_batch(batch: &[Delivery], verbose: bool) {
             ("partition", record.partition.to_string()),
             ("offset", record.offset.to_string()),
         ];
-        say_line("record_data", &members);
+        print_event("record_data", &members);
     }
     let members = [
         ("count", batch.len().to_string()),
@@ -302,7 +302,7 @@ fn print_batch(batch: &[Delivery], verbose: bool) {
             partitions(offsets.iter().map(|(at, o)| (at, o.clone()))),
         ),
     ];
-    say_line("records_consumed", &members);
+    print_event("records_consumed", &members);
 }
 
 /// Prints the results of acknowledgements. Returns how many succeeded.
@@ -326,7 +326,7 @@ fn print_settled(settled: &[Settled], plan: &Plan) -> u64 {
                 }
             }
         }
-        say_line("offsets_acknowledged", &members);
+        print_event("offsets_acknowledged", &members);
     }
     taken
 }
@@ -334,9 +334,9 @@ fn print_settled(settled: &[Settled], plan: &Plan) -> u64 {
 fn counts(settled: &Settled) -> String {
     let count = |what| settled.offsets.values().filter(|w| **w == what).count();
     let all = WORDS.map(|(word, what)| (word.to_uppercase(), count(what)));
-    let said = all.iter().filter(|(_, count)| *count > 0);
-    let said: Vec<String> = said
+    let nonzero = all.iter().filter(|(_, count)| *count > 0);
+    let nonzero: Vec<String> = nonzero
         .map(|(word, count)| format!("\"{word}\":{count}"))
         .collect();
-    format!("{{{}}}", said.join(","))
+    format!("{{{}}}", nonzero.join(","))
 }

@@ -18,7 +18,7 @@ use super::plan::{
 };
 use super::{cluster, states};
 use crate::configs::resources;
-use crate::say::out;
+use crate::output::out;
 
 const BUSY: &str = "Cannot execute because there is an existing partition assignment.  Use --additional to override this and create a new partition assignment in addition to the existing one. The --additional flag can also be used to change the throttle by resubmitting the current reassignment.";
 const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";

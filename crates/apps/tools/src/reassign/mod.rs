@@ -12,7 +12,7 @@ use milena_client::Error;
 
 use crate::connect::{self, Properties};
 use crate::options::{Flag, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const SERVERS: Flag = value(
     "bootstrap-server",
@@ -177,12 +177,12 @@ impl From<DirMoveError> for Failure {
 }
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&SPEC, run(&args))
+    output::finish(&SPEC, run(&args))
 }
 
 /// The action, after Kafka's checks in the same order.
 fn action(options: &Options) -> Result<&'static str, Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     let mut given = ACTIONS.iter().filter(|(name, ..)| options.has(name));
     let (Some((action, needed, allowed)), None) = (given.next(), given.next()) else {
         return Err(Stop::Usage(
@@ -232,20 +232,20 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         Ok(()) => Ok(0),
         Err(failure) => {
             // As in Kafka, these are on standard output.
-            out(told(failure));
+            out(failure_text(failure));
             Err(Stop::Status(1))
         }
     }
 }
 
-fn told(failure: Failure) -> String {
+fn failure_text(failure: Failure) -> String {
     let (text, class) = match failure {
         Failure::Terse(text) => return format!("{text}\n"),
         Failure::Command(text) => (text, "tools.AdminCommandFailedException"),
         Failure::Operation(text) => (text, "tools.AdminOperationException"),
         Failure::Brokers(text) => (text, "common.errors.InvalidReplicationFactorException"),
         Failure::Cluster(error) => {
-            let text = say::with_exception(&error);
+            let text = output::with_exception(&error);
             return format!(
                 "Error: {text}\njava.util.concurrent.ExecutionException: {text}\nCaused by: {text}\n\n"
             );

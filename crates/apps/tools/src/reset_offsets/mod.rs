@@ -14,7 +14,7 @@ use milena_protocol::Str;
 use crate::connect;
 use crate::offsets::{self, EARLIEST, LATEST};
 use crate::options::Options;
-use crate::say::{self, out};
+use crate::output::{self, out};
 
 /// New offsets by partition.
 pub type Plan = BTreeMap<TopicPartition, i64>;
@@ -52,21 +52,21 @@ pub enum Failure {
     /// The command line is wrong. The message is printed with the help.
     Usage(String),
     /// The message, and the exception of Kafka's tool.
-    Said { message: String, thrown: String },
+    Exception { message: String, thrown: String },
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        Failure::Said {
-            message: format!("{error}{}", say::because(&error)),
-            thrown: say::with_exception(&error),
+        Failure::Exception {
+            message: format!("{error}{}", output::because(&error)),
+            thrown: output::with_exception(&error),
         }
     }
 }
 
 fn thrown(class: &str, message: String) -> Failure {
     let thrown = format!("{class}: {message}");
-    Failure::Said { message, thrown }
+    Failure::Exception { message, thrown }
 }
 
 impl Strategy {
@@ -220,7 +220,7 @@ async fn within(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
             "New offset ({offset}) is {how} offset for topic partition {}-{}. Value will be set to {bound}.",
             tp.0, tp.1
         );
-        say::log("WARN", text, "org.apache.kafka.tools.GroupOffsetsResetter");
+        output::log("WARN", text, "org.apache.kafka.tools.GroupOffsetsResetter");
         (tp, bound)
     });
     Ok(moved.collect())

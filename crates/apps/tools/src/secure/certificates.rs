@@ -28,8 +28,8 @@ impl Authority {
         let mut params = params(Vec::new(), &format!("Kafka CA {cluster}"), AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(told)?;
-        let certificate = params.self_signed(&key).map_err(told)?.pem();
+        let key = KeyPair::generate().map_err(certificate_error)?;
+        let certificate = params.self_signed(&key).map_err(certificate_error)?.pem();
         let key_text = key.serialize_pem();
         let issuer = Issuer::new(params, key);
         Ok((Authority { issuer }, certificate, key_text))
@@ -37,8 +37,8 @@ impl Authority {
 
     /// Reads an existing authority.
     pub fn read(certificate: &str, key: &str) -> Result<Authority, String> {
-        let key = KeyPair::from_pem(key).map_err(told)?;
-        let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(told)?;
+        let key = KeyPair::from_pem(key).map_err(certificate_error)?;
+        let issuer = Issuer::from_ca_cert_pem(certificate, key).map_err(certificate_error)?;
         Ok(Authority { issuer })
     }
 
@@ -52,14 +52,14 @@ impl Authority {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        let key = KeyPair::generate().map_err(told)?;
-        let certificate = params.signed_by(&key, &self.issuer).map_err(told)?;
+        let key = KeyPair::generate().map_err(certificate_error)?;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(certificate_error)?;
         Ok(key.serialize_pem() + &certificate.pem())
     }
 }
 
 fn params(hosts: Vec<String>, name: &str, days: u32) -> Result<CertificateParams, String> {
-    let mut params = CertificateParams::new(hosts).map_err(told)?;
+    let mut params = CertificateParams::new(hosts).map_err(certificate_error)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     let now = Duration::from_millis(now_millis().max(0).unsigned_abs());
@@ -69,6 +69,6 @@ fn params(hosts: Vec<String>, name: &str, days: u32) -> Result<CertificateParams
     Ok(params)
 }
 
-fn told(error: rcgen::Error) -> String {
+fn certificate_error(error: rcgen::Error) -> String {
     format!("cannot create a certificate: {error}")
 }

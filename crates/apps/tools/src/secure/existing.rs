@@ -11,7 +11,7 @@ use milena_config::{NodeConfig, Properties};
 use super::certificates::{Authority, NODE};
 use super::files::{self, Admin, NewFile, Node, escape};
 use super::{CA, CA_KEY, PORTS, client_file, host, quoted, with_localhost};
-use crate::say::command;
+use crate::output::command;
 use crate::settings;
 
 const CLIENTS: &str = "SECURE_CLIENTS";

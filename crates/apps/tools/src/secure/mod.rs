@@ -15,7 +15,7 @@ use milena_client::Address;
 
 use crate::connect;
 use crate::options::{HELP, Options, Spec, value};
-use crate::say::{self, Stop, command, out};
+use crate::output::{self, Stop, command, out};
 use certificates::{Authority, NODE_DAYS};
 use files::{Admin, NewFile, Node, client, is_loopback, server};
 
@@ -76,12 +76,12 @@ pub const SPEC: Spec = Spec {
 
 /// Runs the command and returns its exit status.
 pub fn main(args: &[String]) -> i32 {
-    say::finish(&SPEC, run(args))
+    output::finish(&SPEC, run(args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
-    say::own_help(&options)?;
+    output::own_help(&options)?;
     if let Some(word) = options.operands().first() {
         let text = format!("{word} is not an option: specify the hosts with --nodes");
         return Err(Stop::Message(text));
@@ -111,7 +111,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     }
     let nodes = nodes(&node_hosts(&options)?)?;
     files::write(&made(&directory, &nodes, &names, &admin, &cluster)?)?;
-    out(told(&directory, &nodes, &admin, &cluster, &mut random));
+    out(instructions(&directory, &nodes, &admin, &cluster, &mut random));
     Ok(0)
 }
 
@@ -298,7 +298,7 @@ fn quoted(path: &Path) -> String {
 }
 
 /// Describes the new files and the next commands.
-fn told(
+fn instructions(
     directory: &Path,
     nodes: &[Node],
     admin: &Admin,

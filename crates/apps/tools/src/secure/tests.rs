@@ -74,8 +74,8 @@ fn invalid_node_hosts_are_rejected() {
         ("a:65535", "a port"),
         ("\"x", "neither"),
     ] {
-        let told = ports(wrong).expect_err(wrong);
-        assert!(told.contains(reason), "{told}");
+        let error = ports(wrong).expect_err(wrong);
+        assert!(error.contains(reason), "{error}");
     }
     assert!(user("a=b").is_err() && user("").is_err() && user("ops-1").is_ok());
 }

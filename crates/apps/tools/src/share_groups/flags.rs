@@ -1,7 +1,7 @@
 //! The flags of `kafka-share-groups`, and which of them can be combined.
 
 use crate::options::{COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value};
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 /// The flags that choose the new offsets.
 const STRATEGIES: [&str; 6] = [
@@ -60,7 +60,7 @@ fn names(flags: &[&str]) -> String {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;

@@ -15,12 +15,12 @@ use crate::connect;
 use crate::consumer_groups::{self, is_gone};
 use crate::options::Options;
 use crate::reset_offsets::{self, Failure, Plan, Strategy, csv};
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const STATES: [&str; 3] = ["Stable", "Empty", "Dead"];
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -40,11 +40,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     match done {
         Ok(done) => Ok(i32::from(changes && !done)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
-        Err(Failure::Said { thrown, .. }) => {
+        Err(Failure::Exception { thrown, .. }) => {
             out(format_args!(
                 "\nError: Executing share group command failed due to {thrown}\n"
             ));
-            say::err(format_args!("{thrown}\n"));
+            output::err(format_args!("{thrown}\n"));
             Ok(i32::from(changes))
         }
     }
@@ -134,7 +134,7 @@ async fn describe(
         }
         if group.state == "Empty" {
             let id = &group.id;
-            say::err(format_args!(
+            output::err(format_args!(
                 "\nShare group '{id}' has no active members.\n"
             ));
         }
@@ -166,7 +166,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
                 }
                 Err(error) => {
                     all_gone &= is_gone(&error);
-                    say::with_exception(&error)
+                    output::with_exception(&error)
                 }
             },
             Some(_) => {
@@ -202,7 +202,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
 async fn reset(client: &mut Client, options: &Options, group: &str) -> Result<bool, Failure> {
     match collect::describe(client, group).await {
         Ok(described) if !matches!(&described.state[..], "Empty" | "Dead") => {
-            say::err(format_args!("Share group '{group}' is not empty.\n"));
+            output::err(format_args!("Share group '{group}' is not empty.\n"));
             return Ok(false);
         }
         Err(error) if error.code() != Some(ErrorCode::GroupIdNotFound) => return Err(error.into()),

@@ -10,7 +10,7 @@ use milena_client::share::Backlog;
 use super::collect::{Group, Member};
 use crate::consumer_groups::collect::Listed;
 use crate::consumer_groups::tables::assignment;
-use crate::say;
+use crate::output;
 
 /// Formats a table. The last column is not padded, and columns that are marked to grow fit their widest cell.
 fn table(columns: &[(&str, usize, bool)], rows: &[Vec<String>]) -> String {
@@ -97,9 +97,9 @@ pub fn backlog(
         ]);
         columns.extend(verbose.then_some((offset, offset.len(), true)));
     }
-    let rows = backlog.iter().map(|((topic, partition), told)| {
+    let rows = backlog.iter().map(|((topic, partition), entry)| {
         let mut row = vec![id.to_owned(), topic.to_string(), partition.to_string()];
-        let piles = told.map(|told| [told.ready, told.locked, told.delayed, told.dead]);
+        let piles = entry.map(|entry| [entry.ready, entry.locked, entry.delayed, entry.dead]);
         for at in 0..4 {
             let pile = piles.map(|piles| piles[at]);
             row.push(or_none(pile.map(|pile| pile.records)));
@@ -184,7 +184,7 @@ pub fn deleted(results: &BTreeMap<String, Result<(), Error>>) -> String {
     let row = |(topic, result): (&String, &Result<(), Error>)| {
         let status = match result {
             Ok(()) => "Successful".into(),
-            Err(error) => format!("Error: {error}{}", say::because(error)),
+            Err(error) => format!("Error: {error}{}", output::because(error)),
         };
         vec![topic.clone(), status]
     };

@@ -14,7 +14,7 @@ use crate::consumer_groups::collect::{commit, committed_by, missing};
 use crate::consumer_groups::{self, is_gone};
 use crate::options::Options;
 use crate::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
-use crate::say::{self, out};
+use crate::output::{self, out};
 use crate::{streams_reset, topics};
 
 /// Resets offsets, or shows the new ones. Returns true if there were any and every step succeeded.
@@ -41,7 +41,7 @@ pub async fn reset(
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => None,
             Err(error) => return Err(error.into()),
         };
-        let state = group.as_ref().map(|group| group.told.group_state.as_str());
+        let state = group.as_ref().map(|group| group.described.group_state.as_str());
         if let Some(state) = state.filter(|state| !matches!(*state, "Empty" | "Dead")) {
             out(format_args!(
                 "\nError: Assignments can only be reset if the group '{id}' is inactive, but the current state is {state}.\n"
@@ -59,7 +59,7 @@ pub async fn reset(
             commit(client, id, &plan).await?;
         }
         if let Err(error) = delete_topics(client, &internal).await {
-            let reason = say::with_exception(&error);
+            let reason = output::with_exception(&error);
             out(format_args!(
                 "\nError: Deleting internal topics for group '{id}' failed due to {reason}\n"
             ));
@@ -146,7 +146,7 @@ pub async fn delete(
                 }
                 Err(error) => {
                     all_gone &= is_gone(&error);
-                    say::with_exception(&error)
+                    output::with_exception(&error)
                 }
             },
             Some(_) => {
@@ -194,7 +194,7 @@ async fn delete_internal(client: &mut Client, groups: &BTreeMap<&String, Vec<Str
     let mut failed = String::new();
     for (id, topics) in groups {
         if let Err(error) = delete_topics(client, topics).await {
-            let reason = say::with_exception(&error);
+            let reason = output::with_exception(&error);
             failed += &format!(
                 "* Internal topics of the streams group '{id}' could not be deleted due to: {reason}\n"
             );

@@ -15,7 +15,7 @@ use crate::offsets::{self, EARLIEST, LATEST};
 pub struct Group {
     /// Host, port and id of the broker.
     pub coordinator: (String, u16, i32),
-    pub told: DescribedGroup,
+    pub described: DescribedGroup,
 }
 
 /// A group's position in a partition.
@@ -29,7 +29,7 @@ pub struct Progress {
 
 impl Group {
     pub fn subtopologies(&self) -> impl Iterator<Item = &Subtopology> {
-        let topology = self.told.topology.iter();
+        let topology = self.described.topology.iter();
         topology.flat_map(|topology| topology.subtopologies.iter().flatten())
     }
 
@@ -52,7 +52,7 @@ impl Group {
     /// The partitions that the members' active tasks read.
     fn read(&self) -> BTreeSet<TopicPartition> {
         let mut partitions = BTreeSet::new();
-        let members = self.told.members.iter();
+        let members = self.described.members.iter();
         for task in members.flat_map(|member| &member.assignment.active_tasks) {
             let mut subs = self.subtopologies();
             let Some(sub) = subs.find(|sub| sub.subtopology_id == task.subtopology_id) else {
@@ -87,11 +87,11 @@ pub async fn describe(client: &mut Client, id: &str, with_nodes: bool) -> Result
     let call = async |client: &mut Client, node: &Node| {
         let connection = client.connection(Target::Node(node.id)).await?;
         let response = connection.call(&request).await?;
-        let told = response.groups.into_iter().next();
-        let told = told.ok_or_else(|| missing(id))?;
-        Error::check(told.error_code, told.error_message.as_deref())?;
+        let described = response.groups.into_iter().next();
+        let described = described.ok_or_else(|| missing(id))?;
+        Error::check(described.error_code, described.error_message.as_deref())?;
         let coordinator = collect::coordinator(node);
-        Ok(Group { coordinator, told })
+        Ok(Group { coordinator, described })
     };
     at_coordinator(client, id, "describeStreamsGroups", call).await
 }
@@ -105,7 +105,7 @@ pub async fn progress(
     let at = |time: i64| partitions.iter().map(|tp| (tp.clone(), time)).collect();
     let starts = offsets::look_up(client, &at(EARLIEST)).await?;
     let ends = offsets::look_up(client, &at(LATEST)).await?;
-    let committed = collect::committed_by(client, &group.told.group_id).await?;
+    let committed = collect::committed_by(client, &group.described.group_id).await?;
     let known = |tp: TopicPartition| {
         let progress = Progress {
             committed: committed.get(&tp).copied(),

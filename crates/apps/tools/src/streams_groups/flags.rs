@@ -4,7 +4,7 @@ use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
 use crate::reset_offsets::STRATEGIES;
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 const ACTIONS: [&str; 5] = [
     "list",
@@ -54,7 +54,7 @@ pub const SPEC: Spec = Spec {
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     checked(options).map_err(Stop::Usage)
 }
 

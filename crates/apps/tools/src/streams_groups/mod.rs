@@ -14,7 +14,7 @@ use self::collect::Group;
 use crate::connect;
 use crate::options::Options;
 use crate::reset_offsets::Failure;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 const STATES: [&str; 6] = [
     "Empty",
@@ -29,7 +29,7 @@ const NOT_STORED: i8 = 1;
 const AVAILABLE: i8 = 3;
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -45,11 +45,11 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     match done {
         Ok(done) => Ok(i32::from(!done)),
         Err(Failure::Usage(message)) => Err(Stop::Usage(message)),
-        Err(Failure::Said { thrown, .. }) => {
+        Err(Failure::Exception { exception: thrown, .. }) => {
             out(format_args!(
                 "\nError: Executing streams group command failed due to {thrown}\n"
             ));
-            say::err(format_args!("{thrown}\n"));
+            output::err(format_args!("{thrown}\n"));
             Ok(1)
         }
     }
@@ -119,8 +119,8 @@ async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<b
         return Ok(show_topology(group));
     }
     let verbose = options.has("verbose");
-    let id = &group.told.group_id;
-    let is_empty = group.told.group_state == "Empty";
+    let id = &group.described.group_id;
+    let is_empty = group.described.group_state == "Empty";
     if options.has("state") {
         if is_empty {
             out(format_args!(
@@ -131,7 +131,7 @@ async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<b
         return Ok(true);
     }
     if is_empty {
-        say::err(format_args!(
+        output::err(format_args!(
             "\nStreams group '{id}' has no active members.\n"
         ));
     }
@@ -145,9 +145,9 @@ async fn show(client: &mut Client, options: &Options, group: &Group) -> Result<b
 }
 
 fn show_topology(group: &Group) -> bool {
-    let id = &group.told.group_id;
-    let status = group.told.topology_description_status;
-    let reason = match &group.told.topology_description {
+    let id = &group.described.group_id;
+    let status = group.described.topology_description_status;
+    let reason = match &group.described.topology_description {
         Some(topology) if status == AVAILABLE => {
             out(nodes::text(topology) + "\n");
             return true;

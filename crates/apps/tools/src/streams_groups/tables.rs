@@ -44,26 +44,26 @@ pub fn listing(groups: &[Listed], with_state: bool) -> String {
 
 /// `--describe --state`.
 pub fn state(group: &Group, verbose: bool) -> String {
-    let told = &group.told;
+    let described = &group.described;
     let (host, port, id) = &group.coordinator;
     let mut head = vec!["GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE"];
     let mut least = vec![15, 25, 15, 25];
     let mut row = vec![
-        told.group_id.to_string(),
+        described.group_id.to_string(),
         format!("{host}:{port} ({id})"),
-        told.assignor_name.clone().unwrap_or_default().to_string(),
-        told.group_state.to_string(),
+        described.assignor_name.clone().unwrap_or_default().to_string(),
+        described.group_state.to_string(),
     ];
     if verbose {
         head.extend(["GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH"]);
         least.extend([15, 25]);
         row.extend([
-            told.group_epoch.to_string(),
-            told.assignment_epoch.to_string(),
+            described.group_epoch.to_string(),
+            described.assignment_epoch.to_string(),
         ]);
     }
     head.push("#MEMBERS");
-    row.push(told.members.len().to_string());
+    row.push(described.members.len().to_string());
     table(&least, &head, std::iter::once(row))
 }
 
@@ -89,13 +89,13 @@ fn tasks(assignment: &Assignment, prefix: &str) -> String {
 
 /// `--describe --members`; empty if there are no members.
 pub fn members(group: &Group, verbose: bool) -> String {
-    let told = &group.told;
-    let topology_epoch = told.topology.as_ref().map_or(0, |topology| topology.epoch);
+    let described = &group.described;
+    let topology_epoch = described.topology.as_ref().map_or(0, |topology| topology.epoch);
     let row = |member: &Member| {
-        let mut row = vec![told.group_id.to_string()];
+        let mut row = vec![described.group_id.to_string()];
         let mut shown = tasks(&member.assignment, "");
         if verbose {
-            row.extend([told.assignment_epoch, topology_epoch].map(|epoch| epoch.to_string()));
+            row.extend([described.assignment_epoch, topology_epoch].map(|epoch| epoch.to_string()));
             shown += &tasks(&member.target_assignment, "TARGET-");
         }
         row.push(member.member_id.to_string());
@@ -114,9 +114,9 @@ pub fn members(group: &Group, verbose: bool) -> String {
         ]);
         row
     };
-    let rows = told.members.iter().map(row);
+    let rows = described.members.iter().map(row);
     match verbose {
-        _ if told.members.is_empty() => String::new(),
+        _ if described.members.is_empty() => String::new(),
         false => {
             let head = ["GROUP", "MEMBER", "PROCESS", "CLIENT-ID", "ASSIGNMENTS"];
             table(&[15; 4], &head, rows)
@@ -144,10 +144,10 @@ pub fn offsets(
     partitions: &BTreeMap<TopicPartition, Progress>,
     verbose: bool,
 ) -> String {
-    let told = &group.told;
+    let described = &group.described;
     let row = |((topic, partition), progress): (&TopicPartition, &Progress)| {
         let mut row = vec![
-            told.group_id.to_string(),
+            described.group_id.to_string(),
             topic.to_string(),
             partition.to_string(),
         ];
@@ -167,7 +167,7 @@ pub fn offsets(
     };
     let rows = partitions.iter().map(row);
     match verbose {
-        _ if told.members.is_empty() => String::new(),
+        _ if described.members.is_empty() => String::new(),
         false => {
             let head = ["GROUP", "TOPIC", "PARTITION", "OFFSET-LAG"];
             table(&[15, 15, 10], &head, rows)

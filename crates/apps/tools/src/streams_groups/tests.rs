@@ -70,7 +70,7 @@ fn group(state: &str) -> Group {
     };
     Group {
         coordinator: ("127.0.0.1".into(), 9092, 1),
-        told: DescribedGroup {
+        described: DescribedGroup {
             group_id: "words".into(),
             group_state: Str::copy(state),
             group_epoch: 5,

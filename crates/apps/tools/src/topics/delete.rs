@@ -8,7 +8,7 @@ use milena_protocol::delete_topics_request::DeleteTopicState;
 use milena_protocol::delete_topics_response::DeletableTopicResult;
 use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
 
-use crate::say;
+use crate::output;
 
 /// The first version that accepts topic ids.
 const BY_ID: Option<i16> = Some(6);
@@ -26,7 +26,7 @@ pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Erro
         let mut failed = Ok(());
         for topic in &response.responses {
             match gone(topic) {
-                Ok(()) => told(&mut left, topic),
+                Ok(()) => mark_deleted(&mut left, topic),
                 Err(error) => failed = failed.and(Err(error)),
             }
         }
@@ -63,14 +63,14 @@ fn gone(topic: &DeletableTopicResult) -> Result<(), Error> {
 }
 
 /// The response has the topic's name, or only its id if the name is unknown by now.
-fn told(left: &mut BTreeMap<Str, Uuid>, topic: &DeletableTopicResult) {
+fn mark_deleted(left: &mut BTreeMap<Str, Uuid>, topic: &DeletableTopicResult) {
     left.retain(|name, id| {
         let same = match &topic.name {
             Some(response_name) => response_name == name,
             None => topic.topic_id == *id,
         };
         if same {
-            say::err(format_args!("Deleted topic {name}.\n"));
+            output::err(format_args!("Deleted topic {name}.\n"));
         }
         !same
     });

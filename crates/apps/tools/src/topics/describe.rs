@@ -16,7 +16,7 @@ use milena_protocol::{
 use super::select::matching;
 use super::{Failure, must_exist};
 use crate::options::Options;
-use crate::say::out;
+use crate::output::out;
 
 const TOPIC_RESOURCE: i8 = 2;
 /// The source of a config that has its default value (`ConfigSource.DEFAULT_CONFIG`).

@@ -3,7 +3,7 @@
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
-use crate::say::{self, Stop};
+use crate::output::{self, Stop};
 
 const ACTIONS: [&str; 5] = ["alter", "create", "describe", "list", "delete"];
 const REPORTS: [&str; 4] = [
@@ -107,14 +107,14 @@ pub fn check(options: &Options) -> Result<(), Stop> {
             "Create, delete, describe, or change a topic.".into(),
         ));
     }
-    say::help_or_version(options)?;
+    output::help_or_version(options)?;
     if options.count_of(&ACTIONS) != 1 {
         return Err(Stop::Usage(
             "Command must include exactly one action: --list, --describe, --create, --alter or --delete".into(),
         ));
     }
     if options.has("delete-config") {
-        say::err(format_args!(
+        output::err(format_args!(
             "--delete-config is no longer supported; kafka-configs removes configs.\n"
         ));
     }
@@ -133,7 +133,7 @@ fn required(options: &Options) -> Result<(), Stop> {
                     "--topic or --topic-id is required to describe a topic".into(),
                 ));
             }
-            (true, true) => say::out(
+            (true, true) => output::out(
                 "Only topic id will be used when both --topic and --topic-id are specified and topicId is not Uuid.ZERO_UUID\n",
             ),
             _ => {}

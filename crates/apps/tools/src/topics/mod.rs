@@ -19,14 +19,14 @@ use milena_protocol::{CreatePartitionsRequest, CreateTopicsRequest, Str};
 
 use crate::connect;
 use crate::options::Options;
-use crate::say::{self, Stop, out};
+use crate::output::{self, Stop, out};
 
 pub use delete::delete_named;
 
 const LOGGER: &str = "org.apache.kafka.tools.TopicCommand";
 
 pub fn main(args: Vec<String>) -> i32 {
-    say::finish(&flags::SPEC, run(&args))
+    output::finish(&flags::SPEC, run(&args))
 }
 
 fn run(args: &[String]) -> Result<i32, Stop> {
@@ -46,7 +46,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
                 "Error while executing topic command : {}\n",
                 failure.sentence
             ));
-            say::log("ERROR", format_args!("{}\n", failure.detail), LOGGER);
+            output::log("ERROR", format_args!("{}\n", failure.detail), LOGGER);
             Ok(1)
         }
     }
@@ -62,7 +62,7 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         Failure {
             sentence: error.to_string(),
-            detail: say::with_exception(&error),
+            detail: output::with_exception(&error),
         }
     }
 }

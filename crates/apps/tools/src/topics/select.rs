@@ -4,7 +4,7 @@ use milena_client::{Client, Error};
 
 use crate::filter::{NameFilter, is_internal};
 use crate::options::Options;
-use crate::say;
+use crate::output;
 
 /// The sorted names of existing topics. `--exclude-internal` omits internal topics.
 async fn existing(client: &mut Client, options: &Options) -> Result<Vec<String>, Error> {
@@ -43,7 +43,7 @@ pub async fn meant(client: &mut Client, options: &Options) -> Result<Vec<String>
     }
     let (exact, others): (Vec<_>, Vec<_>) = fitting.into_iter().partition(|name| name == text);
     if exact.is_empty() && !others.is_empty() {
-        say::err(format_args!(
+        output::err(format_args!(
             "There is no topic {text}. As a regular expression it matches {}. To change these topics, give their names, or write '({text})'.\n",
             others.join(", ")
         ));

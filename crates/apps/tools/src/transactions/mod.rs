@@ -13,7 +13,7 @@ use milena_protocol::describe_transactions_response::TransactionState;
 use self::requests::Abort;
 pub(crate) use self::requests::partitions_of;
 pub(crate) use self::state::with_state_name;
-use crate::say::{self, out};
+use crate::output::{self, out};
 use crate::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Tool, arg};
 use crate::{connect, pretty};
 
@@ -135,7 +135,7 @@ pub fn main(args: Vec<String>) -> i32 {
         .clone()
         .any(|word| word == "--version" || word == "-v")
     {
-        out(format_args!("{}\n", say::version()));
+        out(format_args!("{}\n", output::version()));
         return 0;
     }
     TOOL.main(&args, 1, |parsed| run(parsed).map(|()| 0))
@@ -152,7 +152,7 @@ fn partition(parsed: &Parsed) -> Result<TopicPartition, String> {
 /// Kafka's message for a failed request.
 fn failed(what: &str) -> impl FnOnce(Error) -> String {
     move |error| {
-        let because = say::because(&error);
+        let because = output::because(&error);
         format!("{what}: {error}{because}. Enable debug logging for additional detail.")
     }
 }

@@ -180,8 +180,8 @@ impl Harness {
             offset: seed % 101,
             start_offset: 0,
         };
-        let told = self.log_ends.get(&(broker, id)).copied();
-        told.unwrap_or(if self.logs_differ { any } else { EMPTY })
+        let configured = self.log_ends.get(&(broker, id)).copied();
+        configured.unwrap_or(if self.logs_differ { any } else { EMPTY })
     }
 
     /// If no replica is known to have all records, the new leader has the longest log of all live replicas.

@@ -134,7 +134,7 @@ impl Script {
     }
 
     /// Carries out a command and returns its result.
-    pub fn say(&mut self, line: &str) -> String {
+    pub fn run_line(&mut self, line: &str) -> String {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let words = Words::of(rest);
         match command {
@@ -202,9 +202,9 @@ impl Script {
         }
     }
 
-    fn show(&mut self, told: String, act: impl FnOnce(&mut Harness) -> Decision) -> String {
+    fn show(&mut self, prefix: String, act: impl FnOnce(&mut Harness) -> Decision) -> String {
         let decision = act(&mut self.harness);
-        let mut out = told;
+        let mut out = prefix;
         out.push_str(&self.records(&decision));
         out
     }
@@ -558,8 +558,8 @@ impl Script {
         let results = response.responses.iter();
         let facts: Vec<String> = results
             .map(|r| {
-                let told = error(r.error_code, r.error_message.as_ref());
-                format!("{}:{} {told}", r.resource_type, r.resource_name)
+                let outcome = error(r.error_code, r.error_message.as_ref());
+                format!("{}:{} {outcome}", r.resource_type, r.resource_name)
             })
             .collect();
         self.decision_text(&facts, &decision)
@@ -666,8 +666,8 @@ impl Script {
         let response: UpdateFeaturesResponse = response_of(decision.clone());
         let mut facts = vec![error(response.error_code, response.error_message.as_ref())];
         for result in &response.results {
-            let told = error(result.error_code, result.error_message.as_ref());
-            facts.push(format!("{} {told}", result.feature));
+            let outcome = error(result.error_code, result.error_message.as_ref());
+            facts.push(format!("{} {outcome}", result.feature));
         }
         self.decision_text(&facts, &decision)
     }

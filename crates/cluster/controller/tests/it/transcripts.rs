@@ -8,6 +8,6 @@ use super::script::Script;
 fn controller_transcripts_match() {
     check_each("", || {
         let mut script = Script::new();
-        move |line| script.say(line)
+        move |line| script.run_line(line)
     });
 }

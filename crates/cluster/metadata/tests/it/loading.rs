@@ -41,7 +41,7 @@ fn abort() -> MetadataRecord {
 fn run(batches: &[&[MetadataRecord]]) -> Vec<Vec<String>> {
     let mut loader = Loader::default();
     let mut end = -1;
-    let mut told = Vec::new();
+    let mut output = Vec::new();
     for batch in batches {
         end += batch.len() as i64;
         let published = loader.load_batch(batch, at(end)).unwrap();
@@ -52,32 +52,32 @@ fn run(batches: &[&[MetadataRecord]]) -> Vec<Vec<String>> {
                 .unwrap_or_default();
             format!("{}={value}", d.image().provenance.offset)
         };
-        told.push(published.iter().map(show).collect());
+        output.push(published.iter().map(show).collect());
     }
-    told
+    output
 }
 
 #[test]
 fn a_metadata_transaction_is_published_at_its_end() {
-    let told = run(&[
+    let output = run(&[
         &[config("a")],
         &[begin(), config("b")],
         &[config("c")],
         &[config("d"), end()],
     ]);
-    assert_eq!(told, [vec!["0=a"], vec![], vec![], vec!["5=d"]]);
+    assert_eq!(output, [vec!["0=a"], vec![], vec![], vec!["5=d"]]);
 }
 
 #[test]
 fn records_before_a_transaction_in_the_same_batch_are_published() {
-    let told = run(&[&[config("a"), begin(), config("b")], &[end(), config("c")]]);
-    assert_eq!(told, [vec!["0=a"], vec!["4=c"]]);
+    let output = run(&[&[config("a"), begin(), config("b")], &[end(), config("c")]]);
+    assert_eq!(output, [vec!["0=a"], vec!["4=c"]]);
 }
 
 #[test]
 fn an_aborted_metadata_transaction_changes_nothing() {
-    let told = run(&[&[config("a")], &[begin(), config("b")], &[abort()]]);
-    assert_eq!(told, [vec!["0=a"], vec![], vec!["3=a"]]);
+    let output = run(&[&[config("a")], &[begin(), config("b")], &[abort()]]);
+    assert_eq!(output, [vec!["0=a"], vec![], vec!["3=a"]]);
 }
 
 #[test]

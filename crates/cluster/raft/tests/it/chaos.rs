@@ -13,13 +13,13 @@ struct Chaos {
     prng: Prng,
     ids: Vec<i32>,
     dynamic: bool,
-    said: Vec<String>,
+    history: Vec<String>,
 }
 
 impl Chaos {
-    fn say(&mut self, line: String) {
+    fn run(&mut self, line: String) {
         self.world.command(&line);
-        self.said.push(line);
+        self.history.push(line);
     }
 
     fn pick(&mut self) -> i32 {
@@ -29,31 +29,31 @@ impl Chaos {
     fn step(&mut self) {
         let (a, b) = (self.pick(), self.pick());
         match self.prng.below(16) {
-            0 | 1 if a != b => self.say(format!("cut {a} {b}")),
-            2 | 3 if a != b => self.say(format!("heal {a} {b}")),
-            4 if self.world.is_up(a) => self.say(format!("power-cut {a}")),
-            5 if self.world.is_up(a) => self.say(format!("kill {a}")),
-            4..=6 if !self.world.is_up(a) => self.say(format!("start {a}")),
-            7 => self.say(format!("hold-flush {a}")),
-            8 => self.say(format!("flush {a}")),
+            0 | 1 if a != b => self.run(format!("cut {a} {b}")),
+            2 | 3 if a != b => self.run(format!("heal {a} {b}")),
+            4 if self.world.is_up(a) => self.run(format!("power-cut {a}")),
+            5 if self.world.is_up(a) => self.run(format!("kill {a}")),
+            4..=6 if !self.world.is_up(a) => self.run(format!("start {a}")),
+            7 => self.run(format!("hold-flush {a}")),
+            8 => self.run(format!("flush {a}")),
             9 if self.world.is_up(a) => {
-                self.say(format!("snapshot {a}"));
-                self.say(format!("clean {a}"));
+                self.run(format!("snapshot {a}"));
+                self.run(format!("clean {a}"));
             }
             10 if self.dynamic => {
                 for (leader, _) in self.world.active() {
-                    self.say(format!("add-voter {leader} {a}"));
+                    self.run(format!("add-voter {leader} {a}"));
                 }
             }
             11 if self.dynamic => {
                 for (leader, _) in self.world.active() {
-                    self.say(format!("remove-voter {leader} {a}"));
+                    self.run(format!("remove-voter {leader} {a}"));
                 }
             }
             _ => {
                 for (leader, _) in self.world.active() {
                     let count = 1 + self.prng.below(3);
-                    self.say(format!("append {leader} {count}"));
+                    self.run(format!("append {leader} {count}"));
                 }
             }
         }
@@ -61,26 +61,26 @@ impl Chaos {
             0 => self.prng.below(5000),
             _ => self.prng.below(300),
         };
-        self.say(format!("run {millis}ms"));
+        self.run(format!("run {millis}ms"));
     }
 
     fn heal(&mut self) {
         for a in self.ids.clone() {
             if !self.world.is_up(a) {
-                self.say(format!("start {a}"));
+                self.run(format!("start {a}"));
             }
-            self.say(format!("flush {a}"));
+            self.run(format!("flush {a}"));
             for b in self.ids.clone() {
                 if a < b {
-                    self.say(format!("heal {a} {b}"));
+                    self.run(format!("heal {a} {b}"));
                 }
             }
         }
-        self.say("run 30s".to_owned());
+        self.run("run 30s".to_owned());
         for (leader, _) in self.world.active() {
-            self.say(format!("append {leader} 1"));
+            self.run(format!("append {leader} 1"));
         }
-        self.say("run 3s".to_owned());
+        self.run("run 3s".to_owned());
     }
 }
 
@@ -97,16 +97,16 @@ fn play(seed: u64) {
         prng,
         ids: ids.clone(),
         dynamic,
-        said: Vec::new(),
+        history: Vec::new(),
     };
     let servers: Vec<String> = ids.iter().map(i32::to_string).collect();
-    chaos.say(format!(
+    chaos.run(format!(
         "voters ids={} servers={} dynamic={dynamic}",
         voters.join(","),
         servers.join(",")
     ));
     for id in &ids {
-        chaos.say(format!("start {id}"));
+        chaos.run(format!("start {id}"));
     }
     for _ in 0..STEPS {
         chaos.step();
@@ -125,7 +125,7 @@ fn play(seed: u64) {
     assert!(
         active.len() == 1 && agree,
         "seed {seed}: active {active:?}, ends {ends:?}\n{}",
-        chaos.said.join("\n")
+        chaos.history.join("\n")
     );
 }
 

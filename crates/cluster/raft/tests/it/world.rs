@@ -533,10 +533,10 @@ impl World {
         let Some(raft) = &mut self.nodes.get_mut(&id).unwrap().raft else {
             return;
         };
-        let said = raft.dynamic_voters().err();
+        let error = raft.dynamic_voters().err();
         let mut effects = Vec::new();
         let done = raft.become_dynamic(now, &mut effects).unwrap();
-        self.note(id, &format!("dynamic {done} {}", said.unwrap_or_default()));
+        self.note(id, &format!("dynamic {done} {}", error.unwrap_or_default()));
         self.carry_out(id, effects);
     }
 

@@ -130,7 +130,7 @@ fn users_quotas_acls_and_tokens_survive_a_rollback() {
     let mut options = options("sesame");
     (options.now, options.has_token_key) = (Timestamp(400), true);
     let taken = metadata(&old(), &options).expect("nothing is in its way");
-    let told = nodes_of(&image(&taken));
+    let written = nodes_of(&image(&taken));
     let json = |data: &[u8]| -> serde_json::Value {
         let mut value: serde_json::Value = serde_json::from_slice(data).expect("it is JSON");
         // It does not matter which broker allocated the last producer id block.
@@ -142,11 +142,11 @@ fn users_quotas_acls_and_tokens_survive_a_rollback() {
         (goes_back || path.ends_with("_block")) && !node.data.is_empty()
     });
     let known: BTreeMap<_, _> = known.map(|(path, node)| (path, json(&node.data))).collect();
-    let told: BTreeMap<_, _> = told
+    let written: BTreeMap<_, _> = written
         .into_iter()
         .map(|(path, data)| (path, json(&data)))
         .collect();
-    assert_eq!(told, known);
+    assert_eq!(written, known);
 }
 
 #[test]

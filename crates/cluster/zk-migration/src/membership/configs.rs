@@ -47,7 +47,7 @@ impl ShownConfigs {
 
     /// Writes a broker's config znode. An empty config gets no znode, because Apache Kafka 1.0 does not start if the
     /// znode for broker defaults exists.
-    fn tell_broker(&self, tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
+    fn write_broker(&self, tree: &mut dyn Tree, path: &str) -> Result<(), Code> {
         let known = tree.get(path)?.map(|(data, _)| data);
         let values = self.beside(known.as_deref().unwrap_or_default());
         match (values.is_empty(), known) {
@@ -63,21 +63,21 @@ fn text_of(values: &BTreeMap<String, String>) -> Vec<u8> {
 }
 
 /// Writes the config znodes of these topics. Every topic has one.
-pub fn tell_topics(tree: &mut dyn Tree, told: &[(&str, &ShownConfigs)]) -> Result<(), Code> {
+pub fn write_topics(tree: &mut dyn Tree, configs: &[(&str, &ShownConfigs)]) -> Result<(), Code> {
     let path = |topic: &str| format!("{}/{topic}", nodes::TOPIC_CONFIGS);
-    let look = told.iter().map(|(topic, _)| Request::Get {
+    let look = configs.iter().map(|(topic, _)| Request::Get {
         path: path(topic),
         watch: false,
     });
     let known = tree.call_all(look.collect());
     let mut desired = Vec::new();
-    for ((topic, told), known) in told.iter().zip(known) {
+    for ((topic, configs), known) in configs.iter().zip(known) {
         let known = match known {
             Ok(Response::Data(data, _)) => data.unwrap_or_default(),
             Ok(_) | Err(Code::NoNode) => Vec::new(),
             Err(code) => return Err(code),
         };
-        desired.push((path(topic), Some(text_of(&told.beside(&known)))));
+        desired.push((path(topic), Some(text_of(&configs.beside(&known)))));
     }
     put_all(tree, &desired.iter().collect::<Vec<_>>())
 }
@@ -94,16 +94,16 @@ pub fn of_topic(image: &Image, topic: &str) -> ShownConfigs {
 pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
     let resources = image.configs.iter();
     let resources = resources.filter(|(resource, _)| resource.kind == ConfigResource::BROKER);
-    let told = resources.map(|(resource, values)| {
-        let mut told = ShownConfigs::new(image, Scope::Broker);
+    let configs = resources.map(|(resource, values)| {
+        let mut configs = ShownConfigs::new(image, Scope::Broker);
         for (key, value) in values
             .iter()
             .filter(|(key, _)| **key != *MIGRATION_UNFINISHED)
         {
             if broker_key(key).is_some_and(|key| !key.is_sensitive()) {
-                _ = told.open.insert(key.clone(), value.clone());
+                _ = configs.open.insert(key.clone(), value.clone());
             } else {
-                _ = told.secret.insert(key.clone());
+                _ = configs.secret.insert(key.clone());
             }
         }
         let name = if resource.name.is_empty() {
@@ -111,13 +111,13 @@ pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
         } else {
             &resource.name
         };
-        (format!("{}/{name}", nodes::BROKER_CONFIGS), told)
+        (format!("{}/{name}", nodes::BROKER_CONFIGS), configs)
     });
-    told.collect()
+    configs.collect()
 }
 
 /// Updates the config znodes of all brokers. `before` is the last written state; without it, the znodes are scanned.
-pub fn tell_brokers(
+pub fn write_brokers(
     tree: &mut dyn Tree,
     image: &Image,
     before: &mut Option<BTreeMap<String, ShownConfigs>>,
@@ -136,11 +136,11 @@ pub fn tell_brokers(
         }
     };
     for path in listed.iter().filter(|path| !now.contains_key(*path)) {
-        nothing.tell_broker(tree, path)?;
+        nothing.write_broker(tree, path)?;
     }
-    for (path, told) in &now {
-        if before.as_ref().and_then(|before| before.get(path)) != Some(told) {
-            told.tell_broker(tree, path)?;
+    for (path, configs) in &now {
+        if before.as_ref().and_then(|before| before.get(path)) != Some(configs) {
+            configs.write_broker(tree, path)?;
         }
     }
     *before = Some(now);

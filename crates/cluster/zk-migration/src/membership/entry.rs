@@ -61,7 +61,7 @@ pub struct JoinResult {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipError {
     /// ZooKeeper did not respond, or returned an unexpected error.
-    Unheard(Code),
+    ZooKeeper(Code),
     /// A temporary condition. The caller should retry.
     Waits(String),
     /// The cluster's only node has shut down cleanly and may restart.
@@ -71,14 +71,14 @@ pub enum MembershipError {
 
 impl From<Code> for MembershipError {
     fn from(code: Code) -> MembershipError {
-        MembershipError::Unheard(code)
+        MembershipError::ZooKeeper(code)
     }
 }
 
 impl fmt::Display for MembershipError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            MembershipError::Unheard(code) => code.fmt(f),
+            MembershipError::ZooKeeper(code) => code.fmt(f),
             MembershipError::Waits(reason)
             | MembershipError::Left(reason)
             | MembershipError::Refused(reason) => f.write_str(reason),
@@ -263,7 +263,7 @@ fn generate_id(
             version: ANY_VERSION,
         };
         let Response::Stat(stat) = tree.call(next)? else {
-            return Err(MembershipError::Unheard(Code::NoNode));
+            return Err(MembershipError::ZooKeeper(Code::NoNode));
         };
         let node = newcomer.reserved_id_max.saturating_add(stat.version);
         if !used.contains(&node) {
@@ -335,7 +335,7 @@ impl Member {
     /// # Errors The tree belongs to another cluster, so this node must not serve.
     pub fn appear(&self, tree: &mut dyn Tree, now_ms: i64) -> Result<Addresses, MembershipError> {
         for _ in 0..TRIES_MAX {
-            let told = match read_cluster(tree)? {
+            let is_established = match read_cluster(tree)? {
                 None => {
                     if let Some(id) = old_cluster(tree)? {
                         return Err(self.is_elsewhere(&format!("a cluster of Apache Kafka{id}")));
@@ -358,7 +358,7 @@ impl Member {
                 }
                 Some((cluster, version)) => mark(tree, cluster, version, State::Running)?,
             };
-            if told {
+            if is_established {
                 self.claim(tree)?;
                 return read_running(tree);
             }

@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
 use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
 
-use super::configs::{ShownConfigs, of_topic, tell_brokers, tell_topics};
+use super::configs::{ShownConfigs, of_topic, write_brokers, write_topics};
 
 /// Limits on the requests and bytes of one transaction. ZooKeeper accepts messages of up to 1 MiB.
 const REQUESTS_MAX: usize = 200;
@@ -67,18 +67,18 @@ impl Mirror {
             }
             self.is_compared = true;
         }
-        tell_brokers(tree, image, &mut self.brokers)?;
+        write_brokers(tree, image, &mut self.brokers)?;
         let mut piece = Vec::new();
         for topic in image.topics.by_name() {
             let known = self.topics.get(&topic.name);
             let config = of_topic(image, &topic.name);
-            let is_told = known
+            let is_current = known
                 .is_some_and(|shown| Arc::ptr_eq(&shown.topic, topic) && shown.config == config);
-            if is_told {
+            if is_current {
                 continue;
             }
             if piece.len() == TOPICS_MAX {
-                self.tell(tree, piece)?;
+                self.write_batch(tree, piece)?;
                 return Ok(true);
             }
             piece.push(Shown {
@@ -87,12 +87,12 @@ impl Mirror {
                 nodes: topic_nodes(topic, image.provenance.epoch.0),
             });
         }
-        self.tell(tree, piece)?;
+        self.write_batch(tree, piece)?;
         Ok(false)
     }
 
     /// Writes the changes to these topics.
-    fn tell(&mut self, tree: &mut dyn Tree, piece: Vec<Shown>) -> Result<(), Code> {
+    fn write_batch(&mut self, tree: &mut dyn Tree, piece: Vec<Shown>) -> Result<(), Code> {
         let mut changed = Vec::new();
         let mut configs = Vec::new();
         for shown in &piece {
@@ -111,11 +111,11 @@ impl Mirror {
             let nodes = shown.nodes.iter();
             changed.extend(nodes.filter(|(path, data)| before.get(path) != Some(&data)));
         }
-        tell_topics(tree, &configs)?;
+        write_topics(tree, &configs)?;
         put_all(tree, &changed)?;
-        let told = piece.into_iter();
+        let written = piece.into_iter();
         self.topics
-            .extend(told.map(|shown| (shown.topic.name.clone(), shown)));
+            .extend(written.map(|shown| (shown.topic.name.clone(), shown)));
         Ok(())
     }
 }

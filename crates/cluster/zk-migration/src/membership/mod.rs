@@ -20,4 +20,4 @@ pub use entry::{Addresses, Member, MembershipError};
 pub use home::NodeStorage;
 pub use register::{NextSync, OwnListener, Register, RunningNode};
 pub use takeover::{look, running};
-pub use way_back::{note_returned, tell_last};
+pub use way_back::{note_returned, write_final_metadata};

@@ -55,13 +55,13 @@ pub struct Register {
     /// The ZooKeeper session in which the state below was written.
     session: i64,
     /// The broker registration that was last written.
-    told: Option<Vec<u8>>,
+    written_broker: Option<Vec<u8>>,
     /// The broker ids that this node has published in this session.
     published_ids: BTreeSet<i32>,
     /// Set only on the active controller.
     mirror: Option<Mirror>,
     /// Whether it was logged that another broker advertises the same address.
-    is_said: bool,
+    has_logged_duplicate: bool,
 }
 
 impl Register {
@@ -70,10 +70,10 @@ impl Register {
             node,
             member,
             session: 0,
-            told: None,
+            written_broker: None,
             published_ids: BTreeSet::new(),
             mirror: None,
-            is_said: false,
+            has_logged_duplicate: false,
         }
     }
 
@@ -87,7 +87,7 @@ impl Register {
         let view = &self.node;
         let has_changed = tree.has_changed();
         if self.session == 0 || self.session != tree.session() {
-            (self.told, self.mirror) = (None, None);
+            (self.written_broker, self.mirror) = (None, None);
             self.published_ids.clear();
             let controllers = self.member.appear(tree, now.wall.0)?;
             self.session = tree.session();
@@ -96,10 +96,10 @@ impl Register {
             view.set_controllers(read_running(tree)?);
         }
         self.publish_ids(tree)?;
-        self.tell_broker(tree, now)?;
-        self.say_if_same_address();
-        match self.tell_cluster(tree, has_changed, now)? {
-            NextSync::Later if self.told.is_none() => Ok(NextSync::Soon),
+        self.write_broker(tree, now)?;
+        self.log_duplicate_address();
+        match self.mirror_metadata(tree, has_changed, now)? {
+            NextSync::Later if self.written_broker.is_none() => Ok(NextSync::Soon),
             visit => Ok(visit),
         }
     }
@@ -120,7 +120,7 @@ impl Register {
     }
 
     /// Writes `/brokers/ids/N` once this broker is serving.
-    fn tell_broker(&mut self, tree: &mut dyn Tree, now: Now) -> Result<(), Code> {
+    fn write_broker(&mut self, tree: &mut dyn Tree, now: Now) -> Result<(), Code> {
         let image = self.node.image();
         let Some(own) = image.cluster.broker(self.member.node).filter(|b| !b.fenced) else {
             return Ok(());
@@ -142,7 +142,7 @@ impl Register {
         let data = |time| nodes::broker(&listeners, own.rack.as_deref(), time);
         // Ignore the registration timestamp in the comparison.
         let timeless = data(0);
-        if self.told.as_ref() == Some(&timeless) {
+        if self.written_broker.as_ref() == Some(&timeless) {
             return Ok(());
         }
         let path = format!("{}/{}", nodes::BROKER_IDS, self.member.node);
@@ -160,14 +160,14 @@ impl Register {
             mode: Mode::Ephemeral,
         });
         tree.call(Request::Multi(requests))?;
-        self.told = Some(timeless);
+        self.written_broker = Some(timeless);
         Ok(())
     }
 
     /// Logs a duplicate advertised address once. It looks like a mistake but is valid between containers.
-    fn say_if_same_address(&mut self) {
+    fn log_duplicate_address(&mut self) {
         let image = self.node.image();
-        if self.is_said || self.node.inter_broker_listener() != CONTAINERS {
+        if self.has_logged_duplicate || self.node.inter_broker_listener() != CONTAINERS {
             return;
         }
         let own = &self.node.listeners()[0];
@@ -184,11 +184,11 @@ impl Register {
                  container addresses for the other brokers",
                 other.id
             );
-            self.is_said = true;
+            self.has_logged_duplicate = true;
         }
     }
 
-    fn tell_cluster(
+    fn mirror_metadata(
         &mut self,
         tree: &mut dyn Tree,
         has_changed: bool,

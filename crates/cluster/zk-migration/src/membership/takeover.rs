@@ -24,8 +24,8 @@ use crate::convert::{MigratedMetadata, OldTree, Options, TreeReadError, metadata
 
 impl From<TreeReadError> for MembershipError {
     fn from(unread: TreeReadError) -> MembershipError {
-        if unread.code.is_unheard() {
-            MembershipError::Unheard(unread.code)
+        if unread.code.is_retriable() {
+            MembershipError::ZooKeeper(unread.code)
         } else {
             MembershipError::Refused(unread.to_string())
         }

@@ -184,7 +184,7 @@ fn founding_survives_a_crash_at_each_request() {
             };
             let died = first.boot(&mut dying);
             assert!(
-                matches!(died, Err(MembershipError::Unheard(_))),
+                matches!(died, Err(MembershipError::ZooKeeper(_))),
                 "{nth}: {died:?}"
             );
             first.disk.kill();

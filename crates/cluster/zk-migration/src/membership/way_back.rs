@@ -52,7 +52,7 @@ impl TreeMetadata {
     }
 }
 
-fn not_told() -> MembershipError {
+fn no_metadata_error() -> MembershipError {
     MembershipError::Refused(
         "this node has no metadata to write back to ZooKeeper: start the rollback on a node that has run in the \
          cluster".into(),
@@ -63,7 +63,7 @@ fn not_told() -> MembershipError {
 /// node never served or has already rolled back its directories.
 ///
 /// # Errors The tree belongs to another cluster, a Milena node is still running, or ZooKeeper does not respond.
-pub fn tell_last(
+pub fn write_final_metadata(
     tree: &mut dyn Tree,
     cluster_id: &str,
     image: Option<&Image>,
@@ -84,7 +84,7 @@ pub fn tell_last(
     }
     let known = TreeMetadata::read(tree)?;
     let Some(image) = image else {
-        return known.map(drop).ok_or_else(not_told);
+        return known.map(drop).ok_or_else(no_metadata_error);
     };
     let own = TreeMetadata::of(image);
     if known.is_some_and(|known| known.at >= own.at) {
@@ -93,16 +93,16 @@ pub fn tell_last(
     let mut mirror = Mirror::default();
     // There are no other writers now, so one scan for foreign znodes is enough.
     while mirror.step(tree, image, false)? {}
-    let told = nodes_of(image);
-    let is_told = |path: &str| {
+    let znodes = nodes_of(image);
+    let is_needed = |path: &str| {
         let below = format!("{path}/");
-        let next = told.range(below.clone()..).next();
-        told.contains_key(path) || next.is_some_and(|(own, _)| own.starts_with(&below))
+        let next = znodes.range(below.clone()..).next();
+        znodes.contains_key(path) || next.is_some_and(|(own, _)| own.starts_with(&below))
     };
     for folder in FOLDERS {
-        remove_others(tree, folder, &is_told, &|path| told.contains_key(path))?;
+        remove_others(tree, folder, &is_needed, &|path| znodes.contains_key(path))?;
     }
-    for (path, data) in &told {
+    for (path, data) in &znodes {
         let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
         if !parent.is_empty() {
             tree.make(parent)?;
@@ -128,17 +128,17 @@ pub(super) fn raise_epoch(tree: &mut dyn Tree, epoch: i32) -> Result<(), Code> {
 fn remove_others(
     tree: &mut dyn Tree,
     folder: &str,
-    is_told: &dyn Fn(&str) -> bool,
+    is_needed: &dyn Fn(&str) -> bool,
     has_data: &dyn Fn(&str) -> bool,
 ) -> Result<(), Code> {
     for name in tree.children(folder, false)? {
         let path = format!("{folder}/{name}");
-        if is_told(&path) {
+        if is_needed(&path) {
             if !has_data(&path) {
                 // The data is obsolete, for example a deleted user's password, but the children must be kept.
                 put(tree, &path, &None)?;
             }
-            remove_others(tree, &path, is_told, has_data)?;
+            remove_others(tree, &path, is_needed, has_data)?;
         } else {
             remove(tree, &path)?
         }
@@ -153,11 +153,11 @@ pub fn note_returned(
     node: i32,
     is_last: bool,
 ) -> Result<Vec<i32>, MembershipError> {
-    let told = TreeMetadata::read(tree)?.ok_or_else(not_told)?;
+    let written = TreeMetadata::read(tree)?.ok_or_else(no_metadata_error)?;
     tree.make(&format!("{RETURNED}/{node}"))?;
     let gone = tree.children(RETURNED, false)?;
     let gone: BTreeSet<i32> = gone.iter().filter_map(|id| id.parse().ok()).collect();
-    let left: Vec<i32> = told.brokers.difference(&gone).copied().collect();
+    let left: Vec<i32> = written.brokers.difference(&gone).copied().collect();
     if !is_last && !left.is_empty() {
         return Ok(left);
     }

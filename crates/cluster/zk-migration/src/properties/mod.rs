@@ -212,9 +212,9 @@ impl ZooKeeperStart {
     pub fn certified_host(&self, of_machine: impl FnOnce() -> String) -> Option<String> {
         let (_, protocol) = between_brokers(&self.keys, self.protocols());
         protocol.to_uppercase().ends_with("SSL").then(|| {
-            let told = self.keys.get("advertised.listeners").cloned();
-            let told = told.unwrap_or_else(|| self.listeners());
-            self.host_between_brokers(&told).unwrap_or_else(of_machine)
+            let advertised = self.keys.get("advertised.listeners").cloned();
+            let advertised = advertised.unwrap_or_else(|| self.listeners());
+            self.host_between_brokers(&advertised).unwrap_or_else(of_machine)
         })
     }
 
@@ -245,16 +245,16 @@ impl ZooKeeperStart {
         let bind = self.bind_host().unwrap_or_default();
         let (bind, host) = (in_address(&bind), in_address(&place.host));
         let port = place.controller_port;
-        let told = self.keys.get("advertised.listeners").unwrap_or(&listeners);
-        let told = told.split(',').map(|listener| match parts(listener) {
+        let advertised = self.keys.get("advertised.listeners").unwrap_or(&listeners);
+        let advertised = advertised.split(',').map(|listener| match parts(listener) {
             Some((name, at, port)) if is_every_address(at) => match name {
                 CONTAINERS => format!("{name}://{host}:{port}"),
                 _ => format!("{name}://:{port}"),
             },
             _ => listener.trim().to_owned(),
         });
-        let told: Vec<String> = told.collect();
-        let advertised = format!("{},{controller}://{host}:{port}", told.join(","));
+        let advertised: Vec<String> = advertised.collect();
+        let advertised = format!("{},{controller}://{host}:{port}", advertised.join(","));
         let protocols = self.protocols();
         let (between, protocol) = between_brokers(&keys, protocols);
         let protocols = format!("{protocols},{controller}:{protocol}");
@@ -413,17 +413,17 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
 pub fn listeners_of_old_keys(keys: &mut BTreeMap<String, String>) {
     let mut take = |key: &str| keys.remove(key).filter(|value| !value.is_empty());
     let (host, port) = (take("host.name"), take("port"));
-    let (told_host, told_port) = (take("advertised.host.name"), take("advertised.port"));
+    let (advertised_host, advertised_port) = (take("advertised.host.name"), take("advertised.port"));
     let port = port.unwrap_or_else(|| BROKER_PORT.to_string());
     let plaintext = |host: &str, port: &str| format!("PLAINTEXT://{host}:{port}");
-    let is_told =
-        !keys.contains_key("advertised.listeners") && (told_host.is_some() || told_port.is_some());
-    if is_told {
-        let host = told_host.or_else(|| host.clone()).unwrap_or_default();
-        let told = plaintext(&host, told_port.as_deref().unwrap_or(&port));
-        keys.insert("advertised.listeners".into(), told);
+    let is_advertised =
+        !keys.contains_key("advertised.listeners") && (advertised_host.is_some() || advertised_port.is_some());
+    if is_advertised {
+        let host = advertised_host.or_else(|| host.clone()).unwrap_or_default();
+        let advertised = plaintext(&host, advertised_port.as_deref().unwrap_or(&port));
+        keys.insert("advertised.listeners".into(), advertised);
     }
-    if is_told || host.is_some() || port != BROKER_PORT.to_string() {
+    if is_advertised || host.is_some() || port != BROKER_PORT.to_string() {
         let listener = plaintext(host.as_deref().unwrap_or_default(), &port);
         keys.entry("listeners".into()).or_insert(listener);
     }
@@ -488,10 +488,10 @@ mod tests {
         let (config, warnings) =
             NodeConfig::from_properties(&start.node_properties(&place())).unwrap();
         assert_eq!(warnings, []);
-        let told = config.advertised_broker_listeners();
-        assert_eq!(told[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
-        let told = config.advertised_controller_listeners();
-        assert_eq!(told[0].to_string(), "CONTROLLER://172.18.0.3:9093");
+        let advertised = config.advertised_broker_listeners();
+        assert_eq!(advertised[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
+        let advertised = config.advertised_controller_listeners();
+        assert_eq!(advertised[0].to_string(), "CONTROLLER://172.18.0.3:9093");
         assert_eq!(config.bootstrap_servers().len(), 2);
         assert_eq!(config.node_id().0, 1001);
     }
@@ -515,10 +515,10 @@ mod tests {
         let (start, _) = start(text);
         assert_eq!(start.bind_host().as_deref(), Some("127.0.0.2"));
         let (config, _) = NodeConfig::from_properties(&start.node_properties(&place())).unwrap();
-        let told = config.advertised_broker_listeners();
-        let told: Vec<String> = told.iter().map(ToString::to_string).collect();
+        let advertised = config.advertised_broker_listeners();
+        let advertised: Vec<String> = advertised.iter().map(ToString::to_string).collect();
         assert_eq!(
-            told,
+            advertised,
             ["CONTROLLER://127.0.0.2:9092", "CONTAINERS://172.18.0.3:0"]
         );
         assert_eq!(config.controller_listener_names(), ["QUORUM"]);

@@ -155,7 +155,7 @@ impl ZooKeeper {
                 node.stat.version += 1;
                 node.stat.modified_zxid = zxid;
                 let stat = node.stat;
-                self.tell(key(path));
+                self.trigger_watches(key(path));
                 Ok(Response::Stat(stat))
             }
             Request::Check { path, version } => {
@@ -223,8 +223,8 @@ impl ZooKeeper {
             ..Stat::default()
         };
         self.nodes.insert(path.to_owned(), Node { data, stat });
-        self.tell(path);
-        self.tell(parent(path));
+        self.trigger_watches(path);
+        self.trigger_watches(parent(path));
         Ok(())
     }
 
@@ -235,8 +235,8 @@ impl ZooKeeper {
         }
         self.zxid += 1;
         self.nodes.remove(path);
-        self.tell(path);
-        self.tell(parent(path));
+        self.trigger_watches(path);
+        self.trigger_watches(parent(path));
         Ok(())
     }
 
@@ -246,9 +246,9 @@ impl ZooKeeper {
         }
     }
 
-    fn tell(&mut self, path: &str) {
-        let told = self.watches.extract_if(.., |(watched, _)| watched == path);
-        for (path, session) in told {
+    fn trigger_watches(&mut self, path: &str) {
+        let triggered = self.watches.extract_if(.., |(watched, _)| watched == path);
+        for (path, session) in triggered {
             if let Some(changes) = self.sessions.get_mut(&session) {
                 changes.push(path);
             }

@@ -451,7 +451,7 @@ fn a_response_combines_several_shards_in_request_order() {
 #[test]
 fn a_notification_produces_no_response() {
     let mut bench = Bench::active();
-    bench.dispatcher.tell_all(&ToyOperation::Put("a", 1), bench.now());
+    bench.dispatcher.notify_all(&ToyOperation::Put("a", 1), bench.now());
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     bench.appended(0);
     assert_eq!(bench.committed(1), []);

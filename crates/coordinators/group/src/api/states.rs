@@ -28,11 +28,11 @@ impl ShardOperation<GroupShard> for StateTaskResults {
     ) -> Option<Write> {
         let group = shard.share.group_of(self.task_id)?.clone();
         let group = shard.share_group(&group);
-        let told = StateResults {
+        let results = StateResults {
             task_id: self.task_id,
             results: self.results,
         };
-        let write = shard.share.told(&told, group.as_ref(), context)?;
+        let write = shard.share.on_results(&results, group.as_ref(), context)?;
         Some(write.map_after(After::Share))
     }
 

@@ -75,8 +75,8 @@ fn tasks(request: &StreamsGroupHeartbeatRequest) -> [&Option<Vec<TaskIds>>; 3] {
 }
 
 fn what_is_wrong_with_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
-    let told = tasks(request).into_iter().filter(|tasks| tasks.is_some());
-    match told.count() {
+    let present = tasks(request).into_iter().filter(|tasks| tasks.is_some());
+    match present.count() {
         0 | 3 => None,
         _ => Some("If one task-type is non-null, all must be non-null."),
     }

@@ -529,12 +529,12 @@ impl ClassicGroup {
 
     fn generation_members(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol_name.clone().unwrap_or_default();
-        let told = |member: &Member| JoinGroupResponseMember {
+        let to_response_member = |member: &Member| JoinGroupResponseMember {
             member_id: member.id.clone(),
             group_instance_id: member.instance_id.clone(),
             metadata: member.metadata(&protocol).cloned().unwrap_or_default(),
         };
-        self.members.values().map(told).collect()
+        self.members.values().map(to_response_member).collect()
     }
 
     pub(crate) fn schedule_session(&self, member_id: &Str, timeout_ms: i32, context: &mut ShardContext<'_>) {

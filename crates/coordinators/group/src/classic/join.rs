@@ -99,10 +99,10 @@ impl ClassicGroup {
         match self.state {
             ClassicState::PreparingRebalance => self.update_then_rebalance(joining, context),
             // It may have missed the response to its last JoinGroup.
-            ClassicState::CompletingRebalance if unchanged => self.tell(joining, context),
+            ClassicState::CompletingRebalance if unchanged => self.respond_with_current_generation(joining, context),
             // A leader rejoins to trigger a new assignment.
             ClassicState::Stable if unchanged && !self.is_leader(member_id) => {
-                self.tell(joining, context)
+                self.respond_with_current_generation(joining, context)
             }
             ClassicState::CompletingRebalance | ClassicState::Stable => {
                 self.update_then_rebalance(joining, context)
@@ -114,7 +114,7 @@ impl ClassicGroup {
         }
     }
 
-    fn tell(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn respond_with_current_generation(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let response = self.joined(&joining.request.member_id);
         context.reply(joining.ticket, response);
         None

@@ -68,7 +68,7 @@ impl ConsumerGroups {
             Some(instance_id) => static_member(change, &member_id, instance_id, joins, false)?,
         };
         check_epoch(&old, request.member_epoch, reported)?;
-        let new = told(&old, context, request);
+        let new = updated_member(&old, context, request);
         let changed = Changed {
             old: &old,
             new,
@@ -104,12 +104,12 @@ impl ConsumerGroups {
             request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
         let whole =
             request.rebalance_timeout_ms != -1 && subscribes && request.topic_partitions.is_some();
-        let tell = request.member_epoch == JOIN_EPOCH || whole || old.assigned != new.assigned;
+        let send_assignment = request.member_epoch == JOIN_EPOCH || whole || old.assigned != new.assigned;
         ConsumerGroupHeartbeatResponse {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch,
             heartbeat_interval_ms: self.settings_of(&request.group_id).heartbeat_interval_ms,
-            assignment: tell.then(|| assignment::to_heartbeat(&new.assigned)),
+            assignment: send_assignment.then(|| assignment::to_heartbeat(&new.assigned)),
             ..Default::default()
         }
     }
@@ -327,7 +327,7 @@ impl ConsumerGroup {
 }
 
 /// Updates a member from a request. Omitted fields keep their values.
-fn told(
+fn updated_member(
     old: &ConsumerMember,
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,

@@ -7,7 +7,7 @@ use milena_base::Now;
 use milena_coordinator::RequestContext;
 use milena_protocol::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
-    ShareGroupTargetAssignmentMetadataValue, Str, share_group_heartbeat_response as told,
+    ShareGroupTargetAssignmentMetadataValue, Str, share_group_heartbeat_response as response,
 };
 
 use crate::assignor::Partitions;
@@ -33,7 +33,7 @@ impl ShareGroups {
         self.check_room(group, &request.member_id)?;
         let old = member(group, request)?;
         check_epoch(&old, request.member_epoch)?;
-        let mut new = said(&old, context, request);
+        let mut new = updated_member(&old, context, request);
         let mut records = Vec::new();
         if new != old {
             let value = Some(Box::new(new.to_metadata()));
@@ -58,7 +58,7 @@ impl ShareGroups {
         }
         let timer = Timer::Session(group.id.clone(), new.id.clone());
         context.schedule(timer, after_ms(context.now, settings.session_timeout_ms));
-        let tell = request.member_epoch == JOIN_EPOCH
+        let send_assignment = request.member_epoch == JOIN_EPOCH
             || request.subscribed_topic_names.is_some()
             || old.assigned.partitions != new.assigned.partitions;
         let interval_ms = settings.heartbeat_interval_ms;
@@ -71,7 +71,7 @@ impl ShareGroups {
             } else {
                 interval_ms
             },
-            assignment: tell.then(|| to_heartbeat(&new.assigned.partitions)),
+            assignment: send_assignment.then(|| to_heartbeat(&new.assigned.partitions)),
             ..Default::default()
         };
         Ok((write, response))
@@ -208,7 +208,7 @@ fn check_epoch(member: &ShareMember, epoch: i32) -> Result<(), Refusal> {
 }
 
 /// Updates a member from a request. Omitted fields keep their values.
-fn said(
+fn updated_member(
     old: &ShareMember,
     context: &RequestContext,
     request: &ShareGroupHeartbeatRequest,
@@ -226,12 +226,12 @@ fn said(
     }
 }
 
-fn to_heartbeat(partitions: &Partitions) -> told::Assignment {
-    let topic = |topic_id, partitions| told::TopicPartitions {
+fn to_heartbeat(partitions: &Partitions) -> response::Assignment {
+    let topic = |topic_id, partitions| response::TopicPartitions {
         topic_id,
         partitions,
     };
-    told::Assignment {
+    response::Assignment {
         topic_partitions: to_topics(partitions, topic),
     }
 }

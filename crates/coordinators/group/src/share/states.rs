@@ -197,15 +197,15 @@ impl ShareGroups {
     }
 
     /// Handles the share coordinator's results.
-    pub(crate) fn told(
+    pub(crate) fn on_results(
         &mut self,
-        told: &StateResults,
+        results: &StateResults,
         group: Option<&Arc<ShareGroup>>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let waiting = self.waiting.remove(&told.task_id.number)?;
+        let waiting = self.waiting.remove(&results.task_id.number)?;
         if let Then::Described(ticket, response) = waiting.then {
-            context.reply(ticket, described(response, told));
+            context.reply(ticket, described(response, results));
             return None;
         }
         let Some(group) = group else {
@@ -214,21 +214,21 @@ impl ShareGroups {
         };
         match waiting.then {
             Then::Initialized => {
-                for (partition, result) in &told.results {
+                for (partition, result) in &results.results {
                     if let Err(error) = result {
                         let (group, reason) = (&group.id, error.name());
                         tracing::warn!(%group, %partition, "a share partition has no state yet: {reason}");
                     }
                 }
                 Some(Write::new(vec![
-                    group.topics_record(settled(group, told, true)),
+                    group.topics_record(settled(group, results, true)),
                 ]))
             }
             Then::Altered(ticket, mut response) => {
                 for topic in &mut response.responses {
                     for partition in &mut topic.partitions {
                         let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                        if let Some(Err(error)) = told.results.get(&of) {
+                        if let Some(Err(error)) = results.results.get(&of) {
                             *partition = AlterShareGroupOffsetsResponsePartition {
                                 partition_index: partition.partition_index,
                                 error_code: error.code(),
@@ -237,13 +237,13 @@ impl ShareGroups {
                         }
                     }
                 }
-                let record = group.topics_record(settled(group, told, false));
+                let record = group.topics_record(settled(group, results, false));
                 Some(Write::new(vec![record]).respond(ticket, response))
             }
             Then::OffsetsDeleted(ticket, response) => {
-                Some(offsets_deleted(group, told, response, ticket))
+                Some(offsets_deleted(group, results, response, ticket))
             }
-            Then::GroupDeleted(ticket, _) => Some(group_deleted(group, told, ticket)),
+            Then::GroupDeleted(ticket, _) => Some(group_deleted(group, results, ticket)),
             Then::Described(..) => unreachable!("it needs no group"),
         }
     }
@@ -326,13 +326,13 @@ pub(crate) fn with_initializing(topics: &ShareTopics, new: NamedPartitions) -> S
 
 /// Records the initialized states; the others are retried. `begins`: a new topic is initialized entirely or not at all,
 /// because all its partitions must start in the same way.
-fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics {
+fn settled(group: &ShareGroup, results: &StateResults, begins: bool) -> ShareTopics {
     let mut topics = ShareTopics::clone(&group.topics);
-    let failed = told.results.iter().filter(|(_, result)| result.is_err());
+    let failed = results.results.iter().filter(|(_, result)| result.is_err());
     let failed: BTreeSet<Uuid> = failed.map(|(of, _)| of.topic_id).collect();
     let is_whole =
         |id| !begins || group.topics.initialized.contains_key(&id) || !failed.contains(&id);
-    for (partition, result) in &told.results {
+    for (partition, result) in &results.results {
         let Some((name, partitions)) = topics.initializing.get_mut(&partition.topic_id) else {
             continue;
         };
@@ -351,10 +351,10 @@ fn settled(group: &ShareGroup, told: &StateResults, begins: bool) -> ShareTopics
 
 /// The errors of topics whose states could not all be deleted. The states of a deleted topic are already gone.
 fn deletion_error(
-    told: &StateResults,
+    results: &StateResults,
     partitions: impl RangeBounds<TopicIdPartition>,
 ) -> ErrorCode {
-    let results = told.results.range(partitions);
+    let results = results.results.range(partitions);
     let mut errors = results.filter_map(|(_, result)| result.err());
     let error = errors.find(|error| *error != ErrorCode::UnknownTopicOrPartition);
     error.unwrap_or(ErrorCode::None)
@@ -362,15 +362,15 @@ fn deletion_error(
 
 fn offsets_deleted(
     group: &ShareGroup,
-    told: &StateResults,
+    results: &StateResults,
     mut response: DeleteShareGroupOffsetsResponse,
     ticket: Ticket<DeleteShareGroupOffsetsResponse>,
 ) -> Write {
     let mut topics = ShareTopics::clone(&group.topics);
-    let ids: BTreeSet<Uuid> = told.results.keys().map(|of| of.topic_id).collect();
+    let ids: BTreeSet<Uuid> = results.results.keys().map(|of| of.topic_id).collect();
     for topic_id in ids {
         let partition = |index| TopicIdPartition::new(topic_id, index);
-        let error = deletion_error(told, partition(i32::MIN)..=partition(i32::MAX));
+        let error = deletion_error(results, partition(i32::MIN)..=partition(i32::MAX));
         let name = topics.deleting.get(&topic_id).cloned();
         if error.is_none() {
             topics.deleting.remove(&topic_id);
@@ -387,10 +387,10 @@ fn offsets_deleted(
 
 fn group_deleted(
     group: &ShareGroup,
-    told: &StateResults,
+    results: &StateResults,
     ticket: Ticket<DeletableGroupResult>,
 ) -> Write {
-    let error = match deletion_error(told, ..) {
+    let error = match deletion_error(results, ..) {
         ErrorCode::None => group.validate_delete().err().unwrap_or(ErrorCode::None),
         error => error,
     };
@@ -408,12 +408,12 @@ fn group_deleted(
 
 fn described(
     mut response: DescribeShareGroupOffsetsResponseGroup,
-    told: &StateResults,
+    results: &StateResults,
 ) -> DescribeShareGroupOffsetsResponseGroup {
     for topic in &mut response.topics {
         for partition in &mut topic.partitions {
             let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-            if let Some(result) = told.results.get(&of) {
+            if let Some(result) = results.results.get(&of) {
                 describe(partition, *result);
             }
         }

@@ -104,13 +104,13 @@ fn member(group: &StreamsGroup, member: &StreamsMember, soft: Option<&Soft>) -> 
         value: value.clone(),
     });
     let reported = |of: fn(&Soft) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
-        let told = soft.and_then(|soft| of(soft).get(&member.id));
+        let offsets = soft.and_then(|soft| of(soft).get(&member.id));
         let offset = |((id, partition), offset): (&Task, &i64)| TaskOffset {
             subtopology_id: id.clone(),
             partition: *partition,
             offset: *offset,
         };
-        told.into_iter().flatten().map(offset).collect()
+        offsets.into_iter().flatten().map(offset).collect()
     };
     Member {
         member_id: member.id.clone(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{ErrorCode, Now};
-use milena_protocol::streams_group_describe_response as told;
+use milena_protocol::streams_group_describe_response as response;
 use milena_protocol::streams_group_topology_description_update_request as sent;
 use milena_protocol::{
     Str, StreamsGroupTopologyDescriptionUpdateRequest, decode_versioned, encode_versioned,
@@ -118,29 +118,29 @@ fn check(description: &sent::TopologyDescription) -> Result<(), Refusal> {
 }
 
 /// Returns `None` if a later release wrote the description in an unknown format.
-pub(crate) fn read(description: &Bytes) -> Option<told::TopologyDescription> {
+pub(crate) fn read(description: &Bytes) -> Option<response::TopologyDescription> {
     let read = decode_versioned::<StreamsGroupTopologyDescriptionUpdateRequest>(description);
     let description = read.ok()?.0.topology_description;
     let subtopologies = description.subtopologies.into_iter().map(|of| {
         let nodes = of.nodes.into_iter().map(node).collect();
-        told::TopologyDescriptionSubtopology {
+        response::TopologyDescriptionSubtopology {
             subtopology_id: of.subtopology_id,
             nodes,
         }
     });
     let stores = description.global_stores.into_iter();
-    let stores = stores.map(|store| told::TopologyDescriptionGlobalStore {
+    let stores = stores.map(|store| response::TopologyDescriptionGlobalStore {
         source: node(store.source),
         processor: node(store.processor),
     });
-    Some(told::TopologyDescription {
+    Some(response::TopologyDescription {
         subtopologies: subtopologies.collect(),
         global_stores: stores.collect(),
     })
 }
 
-fn node(node: sent::TopologyDescriptionNode) -> told::TopologyDescriptionNode {
-    told::TopologyDescriptionNode {
+fn node(node: sent::TopologyDescriptionNode) -> response::TopologyDescriptionNode {
+    response::TopologyDescriptionNode {
         name: node.name,
         node_type: node.node_type,
         source_topics: node.source_topics,

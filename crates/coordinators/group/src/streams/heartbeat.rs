@@ -105,7 +105,7 @@ impl StreamsGroups {
             request,
             version: context.api_version,
             settings: self.settings_of(&request.group_id),
-            new: old.told(context, request),
+            new: old.updated_from(context, request),
             change,
             replaced,
             old,
@@ -174,13 +174,13 @@ impl StreamsGroups {
     /// Stores the task offsets that a member reports, ignoring unknown tasks.
     fn note_offsets(&mut self, beat: &Beat<'_>, configured: &Configured) -> Result<(), Refusal> {
         let soft = self.soft(&beat.change.group.id);
-        let (told, told_ends) = (&beat.request.task_offsets, &beat.request.task_end_offsets);
-        for (told, known) in [
-            (told, &mut soft.offsets),
-            (told_ends, &mut soft.end_offsets),
+        let (reported, reported_end_offsets) = (&beat.request.task_offsets, &beat.request.task_end_offsets);
+        for (reported, known) in [
+            (reported, &mut soft.offsets),
+            (reported_end_offsets, &mut soft.end_offsets),
         ] {
-            if let Some(told) = told {
-                known.insert(beat.new.id.clone(), offsets(told, configured)?);
+            if let Some(reported) = reported {
+                known.insert(beat.new.id.clone(), offsets(reported, configured)?);
             }
         }
         Ok(())
@@ -481,19 +481,19 @@ fn check_lists(lists: &[TaskIds], configured: &Configured) -> Result<(), Refusal
     Ok(())
 }
 
-fn offsets(told: &[TaskOffset], configured: &Configured) -> Result<BTreeMap<Task, i64>, Refusal> {
+fn offsets(reported: &[TaskOffset], configured: &Configured) -> Result<BTreeMap<Task, i64>, Refusal> {
     let mut offsets = BTreeMap::new();
-    let exists = |told: &&TaskOffset| {
-        let subtopology = configured.subtopologies.get(&told.subtopology_id);
+    let exists = |reported: &&TaskOffset| {
+        let subtopology = configured.subtopologies.get(&reported.subtopology_id);
         let subtopology = subtopology.filter(|_| configured.trouble.is_none());
-        subtopology.is_some_and(|of| (0..of.tasks).contains(&told.partition))
+        subtopology.is_some_and(|of| (0..of.tasks).contains(&reported.partition))
     };
-    for told in told.iter().filter(exists) {
-        let task = (told.subtopology_id.detached(), told.partition);
-        if offsets.insert(task, told.offset).is_some() {
+    for reported in reported.iter().filter(exists) {
+        let task = (reported.subtopology_id.detached(), reported.partition);
+        if offsets.insert(task, reported.offset).is_some() {
             let reason = format!(
                 "Task offsets contain a duplicate entry for subtopology {} and partition {}.",
-                told.subtopology_id, told.partition
+                reported.subtopology_id, reported.partition
             );
             return refuse(ErrorCode::InvalidRequest, reason);
         }

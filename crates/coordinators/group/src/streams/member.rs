@@ -90,7 +90,7 @@ impl StreamsMember {
     }
 
     /// Updates the member from a request. Omitted fields keep their values.
-    pub(crate) fn told(
+    pub(crate) fn updated_from(
         &self,
         context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,

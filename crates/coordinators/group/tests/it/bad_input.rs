@@ -66,7 +66,7 @@ fn random_requests_get_a_response_in_their_version() {
                     Ok(None)
                 };
                 let results = task.partitions.iter().map(|(of, _)| (*of, result));
-                seen.extend(world.states_told(StateTaskResults {
+                seen.extend(world.deliver_results(StateTaskResults {
                     task_id: task.id,
                     results: results.collect(),
                 }));

@@ -40,7 +40,7 @@ fn a_log_written_by_apache_kafka_is_served() {
             world.logs.write(0, record.producer_id, record.payload);
         }
         let mut player = Player::of(world);
-        move |line| player.say(line)
+        move |line| player.run_line(line)
     });
 }
 

@@ -446,7 +446,7 @@ impl Run {
                 self.fetched(&response.groups[0]);
             }
             response => match self.owners.remove(&token) {
-                Some(at) => self.told(at, token, response),
+                Some(at) => self.on_member_response(at, token, response),
                 // The response is for a removed or unknown member.
                 None => _ = self.others.remove(&token),
             },
@@ -490,7 +490,7 @@ impl Run {
         );
     }
 
-    fn told(&mut self, at: usize, token: Token, response: GroupResponse) {
+    fn on_member_response(&mut self, at: usize, token: Token, response: GroupResponse) {
         match response {
             GroupResponse::JoinGroup(response) => self.joined(at, response),
             GroupResponse::SyncGroup(response) => self.synced(at, &response),
@@ -498,7 +498,7 @@ impl Run {
                 if self.clients[at].heartbeat == Some(token) {
                     self.clients[at].heartbeat = None;
                 }
-                self.heard(at, response.error_code);
+                self.on_member_error(at, response.error_code);
             }
             other => panic!("unexpected output: {other:?}"),
         }
@@ -543,7 +543,7 @@ impl Run {
     fn synced(&mut self, at: usize, response: &SyncGroupResponse) {
         let client = &mut self.clients[at];
         if response.error_code != 0 {
-            return self.heard(at, response.error_code);
+            return self.on_member_error(at, response.error_code);
         }
         let share = String::from_utf8(response.assignment.to_vec()).unwrap();
         let expected = format!("{}/{}", client.generation, client.identity());
@@ -553,7 +553,7 @@ impl Run {
     }
 
     /// Handles an error as a member does.
-    fn heard(&mut self, at: usize, error: i16) {
+    fn on_member_error(&mut self, at: usize, error: i16) {
         let client = &mut self.clients[at];
         match code(error) {
             "NONE" => {}

@@ -184,8 +184,8 @@ impl Names {
                 line
             }
             other => {
-                let said = streams::response(other);
-                said.unwrap_or_else(|| shares::response(other))
+                let text = streams::response(other);
+                text.unwrap_or_else(|| shares::response(other))
             }
         }
     }
@@ -290,9 +290,9 @@ fn assigned(assignment: &Bytes) -> String {
     consumer::assignment_text(assignment).unwrap_or_else(|| text(assignment))
 }
 
-/// Appends each partition's error to `said`.
-fn with_errors<'a>(said: &str, errors: impl Iterator<Item = (&'a Str, (i32, i16))>) -> String {
-    errors.fold(said.to_string(), |line, (topic, (partition, error))| {
+/// Appends each partition's error to `prefix`.
+fn with_errors<'a>(prefix: &str, errors: impl Iterator<Item = (&'a Str, (i32, i16))>) -> String {
+    errors.fold(prefix.to_string(), |line, (topic, (partition, error))| {
         format!("{line} {topic}-{partition}={}", code(error))
     })
 }

@@ -32,7 +32,7 @@ fn share() {
             names: Names::default(),
             task: None,
         };
-        move |line| player.say(line)
+        move |line| player.run_line(line)
     });
 }
 
@@ -43,7 +43,7 @@ struct Player {
 }
 
 impl Player {
-    fn say(&mut self, line: &str) -> String {
+    fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let world = &mut self.world;
         let seen = match c.name() {
@@ -55,7 +55,7 @@ impl Player {
             "topic" => world.topic_changed(&c.word::<String>(0), c.word(1), c.word(2)),
             "topic_deleted" => world.topic_deleted(&c.word::<String>(0)),
             "store" => match self.task.take() {
-                Some(task) => world.states_told(task_results(&c, &task)),
+                Some(task) => world.deliver_results(task_results(&c, &task)),
                 None => return "it was asked nothing".into(),
             },
             _ => world.request(1, "c", request(&c)).1,

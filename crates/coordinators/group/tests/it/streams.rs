@@ -15,7 +15,7 @@ use milena_protocol::offset_commit_request::{
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::streams_group_describe_response as described;
 use milena_protocol::streams_group_heartbeat_request as beat;
-use milena_protocol::streams_group_heartbeat_response as told;
+use milena_protocol::streams_group_heartbeat_response as heartbeat_response;
 use milena_protocol::streams_group_topology_description_update_request as description;
 use milena_protocol::{
     DeleteGroupsRequest, GroupCoordinatorKey, GroupCoordinatorValue, JoinGroupRequest,
@@ -38,7 +38,7 @@ fn streams() {
             epochs: BTreeMap::new(),
         };
         player.configure(&Command::parse("config"));
-        move |line| player.say(line)
+        move |line| player.run_line(line)
     });
 }
 
@@ -49,7 +49,7 @@ struct Player {
 }
 
 impl Player {
-    fn say(&mut self, line: &str) -> String {
+    fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let world = &mut self.world;
         let seen = match c.name() {
@@ -204,8 +204,8 @@ fn heartbeat(c: &Command, group_id: Str, epochs: &BTreeMap<Str, i32>) -> GroupRe
         tags.map(tag).collect()
     };
     let [active, standby, warmup] = ["active", "standby", "warmup"].map(|key| tasks(c, key));
-    let says = epoch == 0 || active.is_some() || standby.is_some() || warmup.is_some();
-    let or_none = |tasks: Option<Vec<_>>| says.then(|| tasks.unwrap_or_default());
+    let reports_tasks = epoch == 0 || active.is_some() || standby.is_some() || warmup.is_some();
+    let or_none = |tasks: Option<Vec<_>>| reports_tasks.then(|| tasks.unwrap_or_default());
     StreamsGroupHeartbeatRequest {
         group_id,
         process_id: text("process").or_else(|| (epoch == 0).then(|| member_id.clone())),
@@ -416,7 +416,7 @@ pub fn response(response: &GroupResponse) -> Option<String> {
     })
 }
 
-fn heartbeat_line(r: &told::StreamsGroupHeartbeatResponse) -> String {
+fn heartbeat_line(r: &heartbeat_response::StreamsGroupHeartbeatResponse) -> String {
     let mut line = format!("{} epoch={}", r.member_id, r.member_epoch);
     for (role, tasks) in [
         ("active", &r.active_tasks),
@@ -428,7 +428,7 @@ fn heartbeat_line(r: &told::StreamsGroupHeartbeatResponse) -> String {
         }
     }
     for endpoint in r.partitions_by_user_endpoint.iter().flatten() {
-        let partitions = |topics: &[told::TopicPartition]| {
+        let partitions = |topics: &[heartbeat_response::TopicPartition]| {
             joined(
                 topics
                     .iter()
@@ -495,8 +495,8 @@ fn described_lines(g: &described::DescribedGroup) -> String {
         );
     }
     if g.topology_description_status != 0 {
-        let told = g.topology_description.iter().flat_map(|d| &d.subtopologies);
-        let nodes = told.flat_map(|s| &s.nodes).map(|node| node.name.as_str());
+        let subtopologies = g.topology_description.iter().flat_map(|d| &d.subtopologies);
+        let nodes = subtopologies.flat_map(|s| &s.nodes).map(|node| node.name.as_str());
         let nodes = nodes.collect::<Vec<_>>().join(" ");
         let _ = write!(
             line,

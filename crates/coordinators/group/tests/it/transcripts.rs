@@ -54,7 +54,7 @@ pub fn player() -> impl FnMut(&str) -> String {
         world: None,
         names: Names::default(),
     };
-    move |line| player.say(line)
+    move |line| player.run_line(line)
 }
 
 fn within(topic: OffsetCommitRequestTopic) -> TxnOffsetCommitRequestTopic {
@@ -134,7 +134,7 @@ impl Player {
             .get_or_insert_with(|| World::new(config.clone(), partitions, 7))
     }
 
-    pub fn say(&mut self, line: &str) -> String {
+    pub fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let seen = match c.name() {
             "config" => {

@@ -251,28 +251,28 @@ impl World {
     pub fn topic_changed(&mut self, name: &str, id: u64, partitions: i32) -> Vec<Seen> {
         let created = self.topics.id(name).is_none();
         self.topics.create(name, id, partitions);
-        self.tell_topics(name, created)
+        self.notify_topics_changed(name, created)
     }
 
-    fn tell_topics(&mut self, name: &str, created: bool) -> Vec<Seen> {
+    fn notify_topics_changed(&mut self, name: &str, created: bool) -> Vec<Seen> {
         let names = [Str::copy(name)].into();
         let changed = TopicsChanged { names, created };
-        self.coordinator.tell_all(&changed, self.now());
+        self.coordinator.notify_all(&changed, self.now());
         self.carry_out()
     }
 
     /// Delivers the share coordinator's results.
-    pub fn states_told(&mut self, told: StateTaskResults) -> Vec<Seen> {
-        self.coordinator.tell(0, told, self.now());
+    pub fn deliver_results(&mut self, results: StateTaskResults) -> Vec<Seen> {
+        self.coordinator.notify(0, results, self.now());
         self.carry_out()
     }
 
     pub fn topic_deleted(&mut self, name: &str) -> Vec<Seen> {
         let id = self.topics.delete(name);
-        let mut seen = self.tell_topics(name, false);
+        let mut seen = self.notify_topics_changed(name, false);
         let name = Str::copy(name);
         let deleted = TopicsDeleted([DeletedTopic { name, id }].into());
-        self.coordinator.tell_all(&deleted, self.now());
+        self.coordinator.notify_all(&deleted, self.now());
         seen.extend(self.carry_out());
         seen
     }

@@ -24,7 +24,7 @@ enum Step {
         records: i64,
     },
     /// Of the first or the last record that the member believes to have.
-    Say {
+    Acknowledge {
         member: usize,
         first: bool,
         what: i8,
@@ -34,7 +34,7 @@ enum Step {
     },
     /// The store answers, or does not; it may have the write all the same.
     Stored {
-        told: bool,
+        succeeded: bool,
         kept: bool,
     },
     /// Another broker leads from now on. The write that was under way may be kept.
@@ -55,7 +55,7 @@ struct Story {
     /// The member that has it, and until when.
     held: Option<(usize, u64)>,
     /// The delivery count that was told last, and whether the leader is still the same.
-    told: i16,
+    last_count: i16,
     same_leader: bool,
     /// An accept was answered without an error.
     is_final: bool,
@@ -113,16 +113,16 @@ impl World {
     fn take(&mut self, step: Step) {
         match step {
             Step::Fetch { member, records } => _ = self.fetch(member, records),
-            Step::Say {
+            Step::Acknowledge {
                 member,
                 first,
                 what,
-            } => self.say(member, first, what),
+            } => self.acknowledge(member, first, what),
             Step::Wait { seconds } => {
                 self.seconds += seconds;
                 self.deliveries.expire(&self.rules, self.now());
             }
-            Step::Stored { told, kept } => self.stored(told, kept),
+            Step::Stored { succeeded, kept } => self.stored(succeeded, kept),
             Step::Elect { kept } => self.elect(kept),
             Step::Leave { member } => {
                 let now = self.now();
@@ -187,20 +187,20 @@ impl World {
             "{offset} is with two members"
         );
         if story.same_leader {
-            assert_eq!(count, story.told + 1, "{offset}");
+            assert_eq!(count, story.last_count + 1, "{offset}");
         } else {
-            assert!((1..=story.told + 1).contains(&count), "{offset}: {count}");
+            assert!((1..=story.last_count + 1).contains(&count), "{offset}: {count}");
         }
         assert!(count <= self.rules.deliveries_max);
         *story = Story {
             held: Some((member, seconds + LOCK.as_secs())),
-            told: count,
+            last_count: count,
             same_leader: true,
             ..story.clone()
         };
     }
 
-    fn say(&mut self, member: usize, first: bool, what: i8) {
+    fn acknowledge(&mut self, member: usize, first: bool, what: i8) {
         let mut its = self.stories.iter().filter(|(offset, story)| {
             **offset >= self.log_start && story.held.is_some_and(|(of, _)| of == member)
         });
@@ -211,7 +211,7 @@ impl World {
         let holds = story.held.is_some_and(|(_, until)| until > self.seconds);
         // The record is never delivered again, regardless of later acknowledgements.
         let is_past = offset < self.deliveries.start();
-        let said = Acknowledgement {
+        let ack = Acknowledgement {
             first: offset,
             last: offset,
             types: &[what],
@@ -220,7 +220,7 @@ impl World {
         let now = self.now();
         let result = self
             .deliveries
-            .acknowledge(&name, &[said], &self.rules, now);
+            .acknowledge(&name, &[ack], &self.rules, now);
         assert_eq!(result.is_ok(), holds || is_past, "{offset}: {result:?}");
         let story = self.stories.get_mut(&offset).expect("there");
         let Some(write) = result.ok().filter(|_| holds) else {
@@ -239,24 +239,24 @@ impl World {
         }
     }
 
-    fn stored(&mut self, told: bool, kept: bool) {
+    fn stored(&mut self, succeeded: bool, kept: bool) {
         let Some(write) = self.writing.take() else {
             return;
         };
-        if told || kept {
+        if succeeded || kept {
             self.keep(&write);
         }
         let now = self.now();
         self.deliveries
-            .written(write.number, told, &self.rules, now);
+            .written(write.number, succeeded, &self.rules, now);
         let completed = self
             .waiting
             .extract_if(.., |(number, _)| *number == write.number);
         for (_, offset) in completed.collect::<Vec<_>>() {
             let story = self.stories.get_mut(&offset).expect("there");
-            story.is_final |= told;
+            story.is_final |= succeeded;
             // Its accept failed: it may come again, unless the store has it all the same.
-            story.is_ended &= told || kept;
+            story.is_ended &= succeeded || kept;
         }
     }
 
@@ -289,14 +289,14 @@ impl World {
     fn come_to_rest(&mut self) {
         for _ in 0..1000 {
             self.take(Step::Stored {
-                told: true,
+                succeeded: true,
                 kept: true,
             });
             self.take(Step::Bury);
             let got = self.fetch(0, 2);
             for _ in 0..got {
                 let (member, first, what) = (0, true, acknowledge_type::ACCEPT);
-                self.take(Step::Say {
+                self.take(Step::Acknowledge {
                     member,
                     first,
                     what,
@@ -317,7 +317,7 @@ impl World {
         let log_end = self.log.last().expect("a batch").last + 1;
         assert_eq!(self.deliveries.start(), log_end);
         for (offset, story) in self.stories.range(self.log_start..) {
-            let is_exhausted = story.told == self.rules.deliveries_max;
+            let is_exhausted = story.last_count == self.rules.deliveries_max;
             let is_over = story.is_final || story.is_ended || is_exhausted;
             assert!(is_over, "{offset} was left out: {story:?}");
             let is_dead = self.dead_letters.contains(offset);
@@ -344,8 +344,8 @@ fn batch(first: i64, last: i64, is_hidden: bool) -> LogBatch {
 /// Each of these may follow any other.
 const STEPS: [Step; 9] = {
     use acknowledge_type::{ACCEPT, RELEASE};
-    const fn say(member: usize, what: i8) -> Step {
-        Step::Say {
+    const fn acknowledge(member: usize, what: i8) -> Step {
+        Step::Acknowledge {
             member,
             first: true,
             what,
@@ -360,16 +360,16 @@ const STEPS: [Step; 9] = {
             member: 1,
             records: 2,
         },
-        say(0, ACCEPT),
-        say(0, RELEASE),
-        say(1, ACCEPT),
+        acknowledge(0, ACCEPT),
+        acknowledge(0, RELEASE),
+        acknowledge(1, ACCEPT),
         Step::Wait { seconds: 31 },
         Step::Stored {
-            told: true,
+            succeeded: true,
             kept: true,
         },
         Step::Stored {
-            told: false,
+            succeeded: false,
             kept: false,
         },
         Step::Elect { kept: true },
@@ -405,14 +405,14 @@ fn every_interleaving_keeps_the_invariants_of_each_record() {
 
 fn any_step(prng: &mut Prng) -> Step {
     let member = prng.below(2) as usize;
-    let told = prng.chance(3, 4);
+    let succeeded = prng.chance(3, 4);
     let kept = prng.chance(1, 2);
     match prng.below(13) {
         0..4 => Step::Fetch {
             member,
             records: prng.below(8) as i64 + 1,
         },
-        4..8 => Step::Say {
+        4..8 => Step::Acknowledge {
             member,
             first: prng.chance(1, 2),
             what: prng.below(5) as i8,
@@ -420,11 +420,11 @@ fn any_step(prng: &mut Prng) -> Step {
         8 => Step::Wait {
             seconds: prng.below(40),
         },
-        9 => Step::Stored { told, kept },
-        10 if told => Step::Stored { told, kept },
+        9 => Step::Stored { succeeded, kept },
+        10 if succeeded => Step::Stored { succeeded, kept },
         10 => Step::Elect { kept },
         11 => Step::Bury,
-        _ if told => Step::Leave { member },
+        _ if succeeded => Step::Leave { member },
         _ => Step::Trim,
     }
 }
@@ -478,7 +478,7 @@ fn take(
     deliveries.acquire(&request, from, &batches.collect::<Vec<_>>(), rules, now)
 }
 
-fn say_of_all(
+fn acknowledge_all(
     deliveries: &mut Deliveries,
     acquisition: &Acquisition,
     what: i8,
@@ -486,13 +486,13 @@ fn say_of_all(
     now: Now,
 ) {
     let member = Str::from("a");
-    let said = acquisition.acquired.iter().map(|got| Acknowledgement {
+    let acks = acquisition.acquired.iter().map(|got| Acknowledgement {
         first: got.first,
         last: got.last,
         types: std::slice::from_ref(&what),
     });
-    let said: Vec<_> = said.collect();
-    let result = deliveries.acknowledge(&member, &said, rules, now);
+    let acks: Vec<_> = acks.collect();
+    let result = deliveries.acknowledge(&member, &acks, rules, now);
     result.expect("it has them");
 }
 
@@ -520,7 +520,7 @@ fn delayed_records_do_not_hold_up_others() {
     for n in 0..1000 {
         let acquisition = take(&mut deliveries, &rules, 100, at(n / 10));
         assert_eq!(acquisition.acquired[0].first, n as i64 * 100);
-        say_of_all(
+        acknowledge_all(
             &mut deliveries,
             &acquisition,
             acknowledge_type::RELEASE,
@@ -531,7 +531,7 @@ fn delayed_records_do_not_hold_up_others() {
     }
     let fresh = take(&mut deliveries, &rules, 100, at(200));
     assert_eq!((fresh.acquired[0].first, fresh.records), (100_000, 100));
-    say_of_all(
+    acknowledge_all(
         &mut deliveries,
         &fresh,
         acknowledge_type::ACCEPT,
@@ -576,12 +576,12 @@ fn a_million_locked_records_are_small() {
         }
         let member = Str::from("a");
         for offset in (0..2000).step_by(2) {
-            let said = Acknowledgement {
+            let ack = Acknowledgement {
                 first: offset,
                 last: offset,
                 types: &[acknowledge_type::ACCEPT],
             };
-            let result = deliveries.acknowledge(&member, &[said], &rules, Now::default());
+            let result = deliveries.acknowledge(&member, &[ack], &rules, Now::default());
             result.expect("it has it");
         }
         let write = deliveries.next_write(Now::default()).expect("accepted");
@@ -634,7 +634,7 @@ fn a_batch_that_fails_again_and_again_comes_in_halves_and_then_record_by_record(
     for expected in [&[100; 3][..], &half, &half].concat() {
         let acquisition = take(&mut deliveries, &rules, 100, now);
         assert_eq!(acquisition.records, expected);
-        say_of_all(
+        acknowledge_all(
             &mut deliveries,
             &acquisition,
             acknowledge_type::RELEASE,

@@ -96,12 +96,12 @@ impl World {
         seen
     }
 
-    /// The topic `u` is deleted; the coordinator hears of it where `told`.
-    pub fn delete_topic(&mut self, told: bool) -> Vec<Seen> {
+    /// The topic `u` is deleted; the coordinator hears of it where `notify`.
+    pub fn delete_topic(&mut self, notify: bool) -> Vec<Seen> {
         self.topics.0.lock().unwrap().retain(|(id, _)| *id != U);
-        if told {
+        if notify {
             let gone = TopicGone(Arc::new([U].into()));
-            self.coordinator.tell_all(&gone, self.now());
+            self.coordinator.notify_all(&gone, self.now());
         }
         self.carry_out()
     }

@@ -25,7 +25,7 @@ fn transcripts() {
             config: TxnConfig::default(),
             world: None,
         };
-        move |line: &str| player.say(line)
+        move |line: &str| player.run_line(line)
     });
 }
 
@@ -41,7 +41,7 @@ impl Player {
             .get_or_insert_with(|| World::new(config.clone(), 1))
     }
 
-    fn say(&mut self, line: &str) -> String {
+    fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let seen = match c.name() {
             "config" => {
@@ -95,7 +95,7 @@ impl Player {
     /// Initializes producers until one has this epoch.
     fn spin(&mut self, id: &str, epoch: i16) -> Vec<Seen> {
         loop {
-            let mut seen = self.say_init(id);
+            let mut seen = self.init_producer(id);
             if let Some(Seen::Reply(_, response)) = seen.pop()
                 && let TxnResponse::InitProducerId(r) = &*response
                 && r.producer_epoch == epoch
@@ -105,7 +105,7 @@ impl Player {
         }
     }
 
-    fn say_init(&mut self, id: &str) -> Vec<Seen> {
+    fn init_producer(&mut self, id: &str) -> Vec<Seen> {
         let (version, request) = request(&Command::parse(&format!("init id={id}")));
         self.world().request(version, request).1
     }

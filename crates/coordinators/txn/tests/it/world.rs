@@ -158,7 +158,7 @@ impl World {
         for markers in std::mem::take(&mut self.due) {
             let written = MarkersWritten::from(&markers);
             let now = self.now();
-            self.coordinator.tell(markers.shard, written, now);
+            self.coordinator.notify(markers.shard, written, now);
             seen.extend(self.carry_out());
         }
         seen

@@ -64,7 +64,7 @@ impl Machine {
             }
             "create" => self.create(rest),
             "alter" | "replace" => match self.alter(verb, rest) {
-                Ok(said) => said,
+                Ok(output) => output,
                 Err(refused) => refused.to_string(),
             },
             "describe" => self.describe(rest),
@@ -134,12 +134,12 @@ impl Machine {
         let broker = self.configs(ResourceType::Broker, "1");
         let (layers, warnings) = self.layers.with_dynamic(&default, &broker);
         self.layers = layers;
-        let mut said: Vec<String> = changes
+        let mut output: Vec<String> = changes
             .iter()
             .map(|(key, value)| format!("{key} := {value:?}"))
             .collect();
-        said.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-        Ok(said.join("\n"))
+        output.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+        Ok(output.join("\n"))
     }
 
     fn configs(&self, kind: ResourceType, name: &str) -> ConfigValues {

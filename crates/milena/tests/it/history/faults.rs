@@ -84,7 +84,7 @@ impl Faults {
         world.await_ops(OPS);
     }
 
-    pub fn told(&self) -> String {
+    pub fn summary(&self) -> String {
         let counts = self.counts.iter();
         let counts = counts
             .map(|((fault, target), count)| format!("{count} × {fault:?} of a {target:?}"))

@@ -129,7 +129,7 @@ fn a_history_with_faults_has_no_anomaly() {
         nodes.end(&client);
         println!(
             "history: {protocol} seed {seed} nodes {count}, {}",
-            met.told()
+            met.summary()
         );
         judge(&ops, &format!("{protocol}-{seed}"));
     }
@@ -153,7 +153,7 @@ fn cluster_under_faults(seed: u64, faults: u64, records: u64, network: Network) 
     });
     let client = nodes.client();
     nodes.end(&client);
-    println!("faults: seed {seed}, {}", met.told());
+    println!("faults: seed {seed}, {}", met.summary());
     judge(&ops, &format!("faults-{seed}"));
 }
 

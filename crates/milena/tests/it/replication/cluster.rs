@@ -291,8 +291,8 @@ impl Client {
             }],
         };
         let responses = self.responses(&request, 2);
-        let told = responses.filter_map(|mut response| response.topics.pop()?.partitions.pop());
-        let led = told.filter(|p| p.error_code == 0 && p.leader_id > 0);
+        let partitions = responses.filter_map(|mut response| response.topics.pop()?.partitions.pop());
+        let led = partitions.filter(|p| p.error_code == 0 && p.leader_id > 0);
         let latest = led.max_by_key(|p| p.leader_epoch);
         latest.map(|partition| partition.leader_id)
     }

@@ -129,8 +129,8 @@ fn record(line: &str) -> Option<(i32, i64, i64)> {
         let end = rest.find(|c: char| c != '-' && !c.is_ascii_digit())?;
         rest[..end].parse::<i64>().ok()
     };
-    let told = line.contains("\"record_data\"");
-    told.then_some(())?;
+    let is_record = line.contains("\"record_data\"");
+    is_record.then_some(())?;
     Some((
         after("partition")? as i32,
         after("offset")?,
@@ -218,7 +218,7 @@ fn a_group_goes_on_when_its_coordinator_moves() {
         Some(coordinator(&client, GROUP)).filter(|found| found.0 == first)
     });
     until("the second has let go", || {
-        committed(&address, GROUP).filter(|told| told.0 == NOT_COORDINATOR)
+        committed(&address, GROUP).filter(|result| result.0 == NOT_COORDINATOR)
     });
     reader.goes_on("records with the coordinator back at its broker");
     workload.end();

@@ -137,7 +137,7 @@ fn load(
             println!("soak: {done} times, and {in_vain} in vain: {}", visit.what);
             assert!(done > 3, "{}: {done} times", visit.what);
         }
-        println!("soak: {}", met.told());
+        println!("soak: {}", met.summary());
         early
     })
 }

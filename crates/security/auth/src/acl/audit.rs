@@ -21,13 +21,13 @@ const REMEMBERED_MAX: usize = 1000;
 
 /// The lines that were logged recently.
 pub(super) struct Audit {
-    told: LogLimit<String>,
+    recent: LogLimit<String>,
 }
 
 impl Default for Audit {
     fn default() -> Audit {
         Audit {
-            told: LogLimit::new(REMEMBERED_MAX, NoRoom::Log),
+            recent: LogLimit::new(REMEMBERED_MAX, NoRoom::Log),
         }
     }
 }
@@ -40,7 +40,7 @@ impl fmt::Debug for Audit {
 }
 
 impl Audit {
-    pub fn tell(&self, request: &AccessRequest<'_>, allowed: bool, reason: impl FnOnce() -> String) {
+    pub fn log(&self, request: &AccessRequest<'_>, allowed: bool, reason: impl FnOnce() -> String) {
         match allowed {
             true if !tracing::enabled!(target: logger!(), tracing::Level::DEBUG) => {}
             true => {
@@ -59,7 +59,7 @@ impl Audit {
 
     /// Returns the line and the number of suppressed repetitions, if the line is due to be logged.
     fn bounded(&self, line: String, now: Instant) -> Option<String> {
-        let left_out = self.told.count(line.clone(), now)? - 1;
+        let left_out = self.recent.count(line.clone(), now)? - 1;
         Some(match left_out {
             0 => line,
             again => format!("{line} ({again} more times since this was last logged)"),
@@ -149,19 +149,19 @@ mod tests {
     #[test]
     fn a_flood_of_equal_lines_is_logged_once_a_minute() {
         let audit = Audit::default();
-        let tell = |line: &str, second| {
+        let log = |line: &str, second| {
             audit.bounded(line.into(), Instant::ZERO + Duration::from_secs(second))
         };
-        assert_eq!(tell("a", 0).as_deref(), Some("a"));
-        assert_eq!((tell("a", 1), tell("a", 59)), (None, None));
-        assert_eq!(tell("b", 59).as_deref(), Some("b"));
-        let later = tell("a", 60).expect("a minute has passed");
+        assert_eq!(log("a", 0).as_deref(), Some("a"));
+        assert_eq!((log("a", 1), log("a", 59)), (None, None));
+        assert_eq!(log("b", 59).as_deref(), Some("b"));
+        let later = log("a", 60).expect("a minute has passed");
         assert!(later.contains("2 more times"), "{later}");
         for number in 0..2 * REMEMBERED_MAX {
-            assert!(tell(&number.to_string(), 61).is_some());
+            assert!(log(&number.to_string(), 61).is_some());
         }
         // Remembered lines are not logged a second time.
-        let again = (0..2 * REMEMBERED_MAX).map(|number| tell(&number.to_string(), 62));
+        let again = (0..2 * REMEMBERED_MAX).map(|number| log(&number.to_string(), 62));
         let remembered = again.filter(Option::is_none).count();
         assert!(remembered <= REMEMBERED_MAX);
     }

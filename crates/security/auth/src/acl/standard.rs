@@ -118,8 +118,8 @@ impl Authorizer for StandardAuthorizer {
         self.revision.load(Ordering::Acquire)
     }
 
-    fn tell(&self, request: &AccessRequest<'_>, allowed: bool) {
-        self.audit.tell(request, allowed, || self.reason(request));
+    fn audit(&self, request: &AccessRequest<'_>, allowed: bool) {
+        self.audit.log(request, allowed, || self.reason(request));
     }
 }
 

@@ -19,9 +19,9 @@ pub struct BearerExchange {
 
 impl Exchange for BearerExchange {
     fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure> {
-        if let Some((told, reason)) = self.refused.take() {
+        if let Some((error_json, reason)) = self.refused.take() {
             return Err(Failure {
-                told: (message == [bearer::END]).then_some(told),
+                client_message: (message == [bearer::END]).then_some(error_json),
                 reason,
             });
         }
@@ -30,20 +30,20 @@ impl Exchange for BearerExchange {
         let token = match self.validator.check(message.token, known.now) {
             Ok(token) => token,
             Err(Refused { scope, reason }) => {
-                let told = match scope {
+                let error_json = match scope {
                     Some(scope) => format!(
                         r#"{{"status":"insufficient_scope", "scope":{}}}"#,
                         Value::from(scope)
                     ),
                     None => r#"{"status":"invalid_token"}"#.into(),
                 };
-                self.refused = Some((told.clone(), reason.clone()));
-                return Ok(Step::Refusing(told.into(), reason));
+                self.refused = Some((error_json.clone(), reason.clone()));
+                return Ok(Step::Refusing(error_json.into(), reason));
             }
         };
         let (authorization_id, name) = (message.authorization_id, &token.subject);
         if !authorization_id.is_empty() && authorization_id != *name {
-            return Err(Failure::told(format!(
+            return Err(Failure::with_message(format!(
                 "Authentication failed: Client requested an authorization id ({authorization_id}) that is different from the \
                  token's principal name ({name})"
             )));

@@ -41,7 +41,7 @@ pub struct Proven {
 #[derive(Debug)]
 pub struct Failure {
     /// The message for the client, in Kafka's words. `None` means the generic message about invalid credentials.
-    pub told: Option<String>,
+    pub client_message: Option<String>,
     /// The reason for the log.
     pub reason: String,
 }
@@ -50,15 +50,15 @@ impl Failure {
     /// The client learns only that its credentials are invalid, not whether the user exists.
     pub fn quiet(reason: impl Into<String>) -> Failure {
         Failure {
-            told: None,
+            client_message: None,
             reason: reason.into(),
         }
     }
 
-    pub fn told(text: impl Into<String>) -> Failure {
+    pub fn with_message(text: impl Into<String>) -> Failure {
         let text = text.into();
         Failure {
-            told: Some(text.clone()),
+            client_message: Some(text.clone()),
             reason: text,
         }
     }
@@ -69,7 +69,7 @@ pub fn check_authorization_id(authorization_id: &str, name: &str) -> Result<(), 
     if authorization_id.is_empty() || authorization_id == name {
         Ok(())
     } else {
-        Err(Failure::told(
+        Err(Failure::with_message(
             "Authentication failed: Client requested an authorization id that is different from username",
         ))
     }

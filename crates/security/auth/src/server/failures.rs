@@ -20,7 +20,7 @@ impl Default for Failures {
 }
 
 impl Failures {
-    pub fn say(&self, peer: IpAddr, listener: &str, mechanism: &str, reason: &str, now: Instant) {
+    pub fn log(&self, peer: IpAddr, listener: &str, mechanism: &str, reason: &str, now: Instant) {
         let Some(suppressed) = self.count(peer, now) else {
             return;
         };

@@ -54,7 +54,7 @@ impl Exchange for PlainExchange {
                 None => format!("there is no user {name:?}"),
             };
             return Err(Failure {
-                told: Some("Authentication failed: Invalid username or password".into()),
+                client_message: Some("Authentication failed: Invalid username or password".into()),
                 reason,
             });
         }

@@ -117,7 +117,7 @@ impl Host {
         self.session.handshake(mechanism, version, self.now.mono)
     }
 
-    pub fn say(&self, message: &[u8]) -> AuthResult {
+    pub fn authenticate(&self, message: &[u8]) -> AuthResult {
         self.session.authenticate(message, &self.security, self.now)
     }
 
@@ -146,7 +146,7 @@ impl Host {
             match step {
                 LoginStep::Wait(_) => panic!("it has waited"),
                 LoginStep::Done => break,
-                LoginStep::Send(message) => match self.say(&message) {
+                LoginStep::Send(message) => match self.authenticate(&message) {
                     AuthResult::Next(response, lifetime) => {
                         (challenge, lifetime_ms) = (Some(response), lifetime);
                     }

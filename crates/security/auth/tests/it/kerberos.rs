@@ -164,15 +164,15 @@ fn line(principal: &str) -> String {
 #[test]
 fn a_ticket_lets_its_owner_in_under_a_short_name() {
     let mut host = Host::new();
-    let said = host.log_in("GSSAPI", &line("alice@EXAMPLE.COM"));
-    assert_eq!(said.as_deref(), Ok("User:alice, 0 ms"));
+    let result = host.log_in("GSSAPI", &line("alice@EXAMPLE.COM"));
+    assert_eq!(result.as_deref(), Ok("User:alice, 0 ms"));
     host.connect();
     let refused = host.log_in("GSSAPI", &line("alice@ELSEWHERE.COM"));
     assert!(refused.is_err(), "no rule fits");
     let rule =
         "sasl.kerberos.principal.to.local.rules=RULE:[1:$1@$0](.*@ELSEWHERE.COM)s/@.*/-guest/";
-    let said = Host::with(rule).log_in("GSSAPI", &line("alice@ELSEWHERE.COM"));
-    assert_eq!(said.as_deref(), Ok("User:alice-guest, 0 ms"));
+    let result = Host::with(rule).log_in("GSSAPI", &line("alice@ELSEWHERE.COM"));
+    assert_eq!(result.as_deref(), Ok("User:alice-guest, 0 ms"));
 }
 
 #[test]
@@ -180,9 +180,9 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     let mut host = Host::new();
     host.handshake("GSSAPI", 1);
     let first = token("bob@EXAMPLE.COM");
-    assert!(matches!(host.say(&first), AuthResult::Next(..)));
-    assert!(matches!(host.say(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0"));
-    let unsupported_layer = host.say(b"S\x04\0\0\0");
+    assert!(matches!(host.authenticate(&first), AuthResult::Next(..)));
+    assert!(matches!(host.authenticate(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0"));
+    let unsupported_layer = host.authenticate(b"S\x04\0\0\0");
     assert!(
         matches!(unsupported_layer, AuthResult::Refused(_)),
         "{unsupported_layer:?}"
@@ -190,7 +190,7 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     host.connect();
     host.handshake("GSSAPI", 1);
     assert!(
-        matches!(host.say(&first), AuthResult::Refused(_)),
+        matches!(host.authenticate(&first), AuthResult::Refused(_)),
         "the second time"
     );
 }
@@ -258,7 +258,7 @@ fn tickets_of_kinit_are_renewed_before_they_expire() {
 }
 
 #[test]
-fn keys_say_when_tickets_are_renewed_and_when_that_is_tried_again() {
+fn ticket_renewal_and_retry_times_are_configurable() {
     let keys = |key: &str| {
         let value = match key {
             "security.protocol" => "SASL_PLAINTEXT",

@@ -29,7 +29,7 @@ fn execute(host: &mut Host, line: &str) -> String {
             let (mechanism, version) = rest.split_once(' ').unwrap_or((rest, "1"));
             format!("{:?}", host.handshake(mechanism, version.parse().unwrap()))
         }
-        "say" => match host.say(&bytes(rest)) {
+        "say" => match host.authenticate(&bytes(rest)) {
             AuthResult::Next(message, lifetime_ms) => {
                 let message = String::from_utf8_lossy(&message).into_owned();
                 format!("{message:?}, {lifetime_ms} ms")

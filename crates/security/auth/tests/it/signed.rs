@@ -76,7 +76,7 @@ fn log_in(logins: &Arc<ServerLogins>, token: &str, now: Now) -> Result<String, S
     session.handshake("OAUTHBEARER", 1, now.mono);
     let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
     match session.authenticate(message.as_bytes(), &Security::default(), now) {
-        AuthResult::Next(told, ms) if told.is_empty() => {
+        AuthResult::Next(message, ms) if message.is_empty() => {
             Ok(format!("{}, {ms} ms", session.principal()))
         }
         other => Err(format!("{other:?}")),

@@ -70,7 +70,7 @@ fn messages_without_valid_credentials_never_authenticate() {
         for _ in 0..3 {
             let message = message(&mut prng, &PIECES);
             let mut response = AuthResult::Illegal;
-            let peak = peak_memory(|| response = host.say(&message));
+            let peak = peak_memory(|| response = host.authenticate(&message));
             assert!(peak.bytes < 16_384 + 20 * message.len() as u64, "{peak:?}");
             if !matches!(response, AuthResult::Next(..)) {
                 break;

@@ -4,7 +4,7 @@ use std::sync::Once;
 
 use milena_protocol::ConsumerGroupHeartbeatRequest;
 
-use super::kept_back::say_if_kept_back;
+use super::kept_back::warn_if_disabled;
 use super::{
     Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
 };
@@ -14,7 +14,7 @@ pub(super) const API: Api = Api {
     quick: false,
 };
 
-static SAID: Once = Once::new();
+static WARNED: Once = Once::new();
 
 pub(super) fn handle(
     broker: &Broker,
@@ -29,6 +29,6 @@ pub(super) fn handle(
     if let Err(code) = topics.try_for_each(|topic| caller.need_describe(topic)) {
         return caller.refuse(&request, code);
     }
-    say_if_kept_back(broker, &SAID, "the consumer protocol", &request.group_id);
+    warn_if_disabled(broker, &WARNED, "the consumer protocol", &request.group_id);
     to_coordinator(Post::Groups, caller, request, Amends::default(), out)
 }

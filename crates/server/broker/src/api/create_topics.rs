@@ -107,8 +107,8 @@ pub(super) fn make_for(
 
 /// Discards the result of the creation.
 #[derive(Debug)]
-pub(super) struct Unheard;
+pub(super) struct IgnoreResult;
 
-impl Then for Unheard {
+impl Then for IgnoreResult {
     fn on_response(self: Arc<Self>, _: ControllerResponse, _: &mut Outbox) {}
 }

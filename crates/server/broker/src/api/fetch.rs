@@ -385,7 +385,7 @@ impl Fetch {
     /// Consumers accept an empty response only when throttled, because a session must start with a full response.
     fn empty_response(&self, waiting: &Waiting, to: ReplyTo) -> Reply {
         let response = FetchResponse {
-            session_id: waiting.sessions.say_nothing(&self.context),
+            session_id: waiting.sessions.empty_response_id(&self.context),
             ..FetchResponse::default()
         };
         to.respond(&response, Vec::new())
@@ -407,7 +407,7 @@ impl Fetch {
     fn full_response(&self, to: ReplyTo, attempt: Attempt) -> Reply {
         self.count(&attempt);
         let mut results = attempt.results;
-        self.context.tell(&mut results);
+        self.context.record_sent(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
         for Looked { requested, data, .. } in results {
             let key = &*requested.key;

@@ -14,7 +14,7 @@ use milena_protocol::metadata_response::{
 };
 use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
-use super::create_topics::{Unheard, creation_right, make_for};
+use super::create_topics::{IgnoreResult, creation_right, make_for};
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation;
@@ -72,7 +72,7 @@ pub(super) fn handle(
     if request.allow_auto_topic_creation
         && let Some(request) = creation(&broker.view, &missing, caller.now)
     {
-        make_for(&broker.view, caller, request, Arc::new(Unheard), out);
+        make_for(&broker.view, caller, request, Arc::new(IgnoreResult), out);
     }
     let include_cluster_operations = request.include_cluster_authorized_operations;
     caller.respond(&MetadataResponse {

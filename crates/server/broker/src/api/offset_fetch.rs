@@ -63,18 +63,18 @@ pub(super) fn handle(
 /// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic
 /// that is listed repeatedly gets it once.
 fn add_lag_history(broker: &Broker, response: &mut OffsetFetchResponse, now: Now, out: &mut Outbox) {
-    let mut told = BTreeSet::new();
+    let mut included = BTreeSet::new();
     for group in &mut response.groups {
         for topic in &mut group.topics {
             let name = broker.view.topic_name(topic.topic_id);
             let name = name.unwrap_or_else(|| topic.name.clone());
             let is_seen = topic.partitions.iter().any(|p| p.committed_offset >= 0);
-            if is_seen && told.insert((group.group_id.clone(), name.clone())) {
+            if is_seen && included.insert((group.group_id.clone(), name.clone())) {
                 topic.lag_history = broker.surveyed.lag_history(&group.group_id, &name, now);
             }
         }
     }
-    if !told.is_empty() {
+    if !included.is_empty() {
         out.post(SurveyEvent::HistoryRequested);
     }
 }

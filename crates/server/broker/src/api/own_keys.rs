@@ -99,7 +99,7 @@ pub(super) fn redirect(
     request.resources.retain(is_forwarded);
     let is_added = add_to_all_brokers(request, moved);
     amends.add(move |response: &mut IncrementalAlterConfigsResponse| {
-        tell_owners(response, redirected, is_added);
+        copy_results_to_owners(response, redirected, is_added);
     });
     amends
 }
@@ -231,7 +231,7 @@ fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
 }
 
 /// Copies the result of the cluster-wide resource to the groups and topics.
-fn tell_owners(
+fn copy_results_to_owners(
     response: &mut IncrementalAlterConfigsResponse,
     redirected: OwnKeyResources,
     is_added: bool,
@@ -260,16 +260,16 @@ fn tell_owners(
             (Ok(_), Some(all)) => (all.error_code, all.error_message.clone()),
             (Ok(_), None) => (0, None),
         };
-        let told = AlterConfigsResourceResponse {
+        let result = AlterConfigsResourceResponse {
             error_code,
             error_message,
             resource_type,
             resource_name,
         };
         match already {
-            Some(response) if told.error_code != 0 => *response = told,
+            Some(response) if result.error_code != 0 => *response = result,
             Some(_) => {}
-            None => response.responses.push(told),
+            None => response.responses.push(result),
         }
     }
 }

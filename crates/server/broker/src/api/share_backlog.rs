@@ -59,7 +59,7 @@ pub(super) fn handle(
     });
     for (place, id) in requested {
         let gather = gather.clone();
-        let then = Box::new(move |told, out: &mut Outbox| gather.told(place, told, out));
+        let then = Box::new(move |result, out: &mut Outbox| gather.on_result(place, result, out));
         broker.shares.backlog(group, id, then, caller.now, out);
     }
     Reply::Parked
@@ -73,17 +73,17 @@ struct Gather {
 }
 
 impl Gather {
-    fn told(
+    fn on_result(
         &self,
         (topic, partition): (usize, usize),
-        told: Result<BacklogCounts, ErrorCode>,
+        result: Result<BacklogCounts, ErrorCode>,
         out: &mut Outbox,
     ) {
         let mut open = self.open.lock().expect("no panic while held");
         let (missing, response) = &mut *open;
         let its = &mut response.topics[topic].partitions[partition];
-        match told {
-            Ok(told) => its.share_backlog = told.iter().map(records).collect(),
+        match result {
+            Ok(result) => its.share_backlog = result.iter().map(records).collect(),
             Err(code) => its.error_code = code.code(),
         }
         *missing -= 1;

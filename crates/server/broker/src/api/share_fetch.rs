@@ -43,11 +43,11 @@ pub(super) fn handle(
         let reason = "A request that renews locks must not fetch records.";
         return refuse(caller, ErrorCode::InvalidRequest, Some(reason));
     }
-    let says_something = |topic: &FetchTopic| {
+    let has_acknowledgements = |topic: &FetchTopic| {
         let mut partitions = topic.partitions.iter();
         partitions.any(|partition| !partition.acknowledgement_batches.is_empty())
     };
-    let acknowledges = request.topics.iter().any(says_something);
+    let acknowledges = request.topics.iter().any(has_acknowledgements);
     if acknowledges && request.share_session_epoch == FIRST_EPOCH {
         let reason = "A request that opens a session must not contain acknowledgements.";
         return refuse(caller, ErrorCode::InvalidRequest, Some(reason));

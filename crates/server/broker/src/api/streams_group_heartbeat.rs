@@ -12,7 +12,7 @@ use milena_protocol::streams_group_heartbeat_request::Topology;
 use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::create_topics::{creation_right, make_for};
-use super::kept_back::say_if_kept_back;
+use super::kept_back::warn_if_disabled;
 use super::{
     Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
 };
@@ -30,7 +30,7 @@ const MISSING_INTERNAL_TOPICS: i8 = 3;
 /// The maximum number of topic errors reported to a member.
 const TROUBLES_SHOWN: usize = 3;
 
-static SAID: Once = Once::new();
+static WARNED: Once = Once::new();
 
 pub(super) fn handle(
     broker: &Broker,
@@ -49,7 +49,7 @@ pub(super) fn handle(
             ..request.refusal(code)
         });
     }
-    say_if_kept_back(broker, &SAID, "a streams group", &request.group_id);
+    warn_if_disabled(broker, &WARNED, "a streams group", &request.group_id);
     let mut amends = Amends::default();
     let (view, client) = (broker.view.clone(), caller.clone());
     amends.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {

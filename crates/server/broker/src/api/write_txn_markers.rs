@@ -84,7 +84,7 @@ struct Place {
 }
 
 impl MarkerCallback for Place {
-    fn told(&self, error: ErrorCode, out: &mut Outbox) {
+    fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
         self.gather.put(self.marker, topic, partition, error, out);
     }

@@ -46,7 +46,7 @@ impl Deferred for Coordinated {
             number,
             result: self.append(now, out),
         };
-        out.posts.extend(topics::tell_coordinator(topic, appended));
+        out.posts.extend(topics::coordinator_action(topic, appended));
     }
 }
 

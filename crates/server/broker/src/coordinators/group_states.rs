@@ -87,11 +87,11 @@ impl GroupStates {
         out: &mut Outbox,
     ) {
         let until = now.mono + TIMEOUT;
-        let said = move |said, out: &mut Outbox| {
+        let post_result = move |post_result, out: &mut Outbox| {
             out.post(GroupsEvent::ShareStateResult {
                 gather,
                 partition,
-                said,
+                result: post_result,
             });
         };
         match operation {
@@ -105,8 +105,8 @@ impl GroupStates {
                     start_offset,
                 };
                 let until = now.mono + self.initialize_for;
-                let then = move |told: Result<_>, out: &mut Outbox| {
-                    said(told.map(|_| ShareStateResult::Done), out);
+                let then = move |result: Result<_>, out: &mut Outbox| {
+                    post_result(result.map(|_| ShareStateResult::Done), out);
                 };
                 request_state::<InitializeShareGroupStateRequest>(of, data, until, then, out);
             }
@@ -114,8 +114,8 @@ impl GroupStates {
                 let data = delete::PartitionData {
                     partition: of.partition,
                 };
-                let then = move |told: Result<_>, out: &mut Outbox| {
-                    said(told.map(|_| ShareStateResult::Done), out);
+                let then = move |result: Result<_>, out: &mut Outbox| {
+                    post_result(result.map(|_| ShareStateResult::Done), out);
                 };
                 request_state::<DeleteShareGroupStateRequest>(of, data, until, then, out);
             }
@@ -124,9 +124,9 @@ impl GroupStates {
                     partition: of.partition,
                     leader_epoch: -1,
                 };
-                let then = move |told: Result<_>, out: &mut Outbox| {
-                    said(
-                        told.map(|summary| ShareStateResult::Summary(Box::new(summary))),
+                let then = move |result: Result<_>, out: &mut Outbox| {
+                    post_result(
+                        result.map(|summary| ShareStateResult::Summary(Box::new(summary))),
                         out,
                     );
                 };
@@ -136,15 +136,15 @@ impl GroupStates {
     }
 
     /// Handles the share coordinator's result for one partition. The group receives the results once all have arrived.
-    pub(crate) fn said(
+    pub(crate) fn on_state_result(
         &mut self,
         gather: u64,
         partition: TopicIdPartition,
-        said: Result<ShareStateResult>,
+        result: Result<ShareStateResult>,
         now: Now,
         out: &mut Outbox,
     ) -> Option<(i32, StateTaskResults)> {
-        let result = match said {
+        let result = match result {
             Err(error) => Err(error),
             Ok(ShareStateResult::Done) => Ok(None),
             Ok(ShareStateResult::Summary(summary)) => {
@@ -205,7 +205,7 @@ impl GroupStates {
     }
 
     /// Handles the result of an end offset lookup on another broker.
-    pub(crate) fn end_said(&mut self, response: PeerResponse) -> Option<(i32, StateTaskResults)> {
+    pub(crate) fn on_end_offset(&mut self, response: PeerResponse) -> Option<(i32, StateTaskResults)> {
         let (gather, partition, summary) = self.ends.remove(&response.tag)?;
         let response = response.decode::<ListOffsetsRequest>().ok();
         let found = response.and_then(|response| {
@@ -238,11 +238,11 @@ impl GroupStates {
             return None;
         }
         let gather = self.gathers.remove(&number)?;
-        let told = StateTaskResults {
+        let results = StateTaskResults {
             task_id: gather.task_id,
             results: gather.results,
         };
-        Some((gather.shard, told))
+        Some((gather.shard, results))
     }
 }
 

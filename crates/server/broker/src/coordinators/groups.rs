@@ -250,7 +250,7 @@ impl Duties for GroupDuties {
     const TOPIC: &'static str = topics::CONSUMER_OFFSETS;
     const CONTENT: &'static str = "groups and offsets";
 
-    fn told(
+    fn on_event(
         &mut self,
         event: GroupsEvent,
         dispatcher: &mut DispatcherOf<GroupsKind>,
@@ -279,20 +279,20 @@ impl Duties for GroupDuties {
             }
             GroupsEvent::TopicDeleted { id, name } => {
                 let deleted = TopicsDeleted([DeletedTopic { id, name }].into());
-                dispatcher.tell_all(&deleted, now);
+                dispatcher.notify_all(&deleted, now);
             }
             GroupsEvent::ShareStateResult {
                 gather,
                 partition,
-                said,
+                result,
             } => {
-                if let Some((shard, told)) = self.states.said(gather, partition, said, now, out) {
-                    dispatcher.tell(shard, told, now);
+                if let Some((shard, results)) = self.states.on_state_result(gather, partition, result, now, out) {
+                    dispatcher.notify(shard, results, now);
                 }
             }
             GroupsEvent::EndOffsetResult(response) => {
-                if let Some((shard, told)) = self.states.end_said(response) {
-                    dispatcher.tell(shard, told, now);
+                if let Some((shard, results)) = self.states.on_end_offset(response) {
+                    dispatcher.notify(shard, results, now);
                 }
             }
             GroupsEvent::Survey {
@@ -313,7 +313,7 @@ impl Duties for GroupDuties {
             GroupsEvent::Handoff(handoff) => dispatcher.take_handoff(handoff, now),
             GroupsEvent::TopicsChanged { names, created } => {
                 let names = names.into();
-                dispatcher.tell_all(&TopicsChanged { names, created }, now);
+                dispatcher.notify_all(&TopicsChanged { names, created }, now);
                 // This follows the elections, so that a waiting client finds an active coordinator.
                 self.waiting.happened(Cause::InternalTopic, out);
             }
@@ -338,7 +338,7 @@ impl Duties for GroupDuties {
                     response
                         .downcast()
                         .ok()
-                        .map(|told| SurveyEvent::Shares(told).into()),
+                        .map(|offsets| SurveyEvent::Shares(offsets).into()),
                 );
             }
         }
@@ -355,15 +355,15 @@ impl Duties for GroupDuties {
             Effect::TransactionEnded {
                 to: RespondTo::Other(GroupsRequester::Marker(requester)),
                 error,
-            } => requester.told(as_leader(error), out),
+            } => requester.on_result(as_leader(error), out),
             Effect::Task(task) => self.states.begin(task, now, out),
             _ => {}
         }
     }
 
     fn txn_check(&mut self, shard: i32, producer: Producer) -> TransactionCheck {
-        let said = self.txn_check.remove(&(shard, producer.id));
-        said.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
+        let entry = self.txn_check.remove(&(shard, producer.id));
+        entry.map_or(TransactionCheck::AlreadyOpen, |(_, txn_check)| txn_check)
     }
 
     fn stepping(&mut self, dispatcher: &mut DispatcherOf<GroupsKind>) {

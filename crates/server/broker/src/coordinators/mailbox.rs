@@ -26,7 +26,7 @@ pub trait Duties: Sized {
     const CONTENT: &'static str;
 
     /// Handles an event specific to this kind.
-    fn told(
+    fn on_event(
         &mut self,
         event: <Self::Kind as Kind>::Event,
         dispatcher: &mut DispatcherOf<Self::Kind>,
@@ -209,7 +209,7 @@ impl<D: Duties> Mailbox for Coordinator<D> {
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.log_event(event, now, out),
-            CoordinatorEvent::Own(event) => self.duties.told(event, &mut self.dispatcher, now, out),
+            CoordinatorEvent::Own(event) => self.duties.on_event(event, &mut self.dispatcher, now, out),
             CoordinatorEvent::Stop => self.stopped = true,
         }
         self.carry_out(now, out);

@@ -45,10 +45,10 @@ impl MarkerCalls {
         let Some((task, partitions)) = self.in_flight.remove(&peer_response.tag) else {
             return Vec::new();
         };
-        let told = told_of_markers(peer_response);
+        let errors = marker_errors(peer_response);
         let fared = partitions.into_iter().map(|partition| {
             // A partition that is missing from the response is retried.
-            let error = told.get(&partition).copied();
+            let error = errors.get(&partition).copied();
             (
                 task,
                 partition,
@@ -83,7 +83,7 @@ fn markers_request(marker: &Marker, partitions: &[TopicPartition]) -> WriteTxnMa
     }
 }
 
-fn told_of_markers(peer_response: PeerResponse) -> BTreeMap<TopicPartition, ErrorCode> {
+fn marker_errors(peer_response: PeerResponse) -> BTreeMap<TopicPartition, ErrorCode> {
     let Ok(response) = peer_response.decode::<WriteTxnMarkersRequest>() else {
         return BTreeMap::new();
     };

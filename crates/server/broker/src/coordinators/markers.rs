@@ -47,7 +47,7 @@ impl Deferred for WriteMarker {
             requester,
         } = *self;
         let Ok((id, hosted)) = broker.partitions.find_named(&topic, partition) else {
-            return requester.told(ErrorCode::UnknownTopicOrPartition, out);
+            return requester.on_result(ErrorCode::UnknownTopicOrPartition, out);
         };
         if topic == topics::CONSUMER_OFFSETS {
             // The group coordinator writes the markers in its log itself, because its pending offsets must follow the
@@ -59,9 +59,9 @@ impl Deferred for WriteMarker {
             });
         }
         match append_marker(&broker, &hosted, &marker, now, out) {
-            Err(error) => requester.told(error, out),
+            Err(error) => requester.on_result(error, out),
             Ok(appended) if hosted.partition.is_committed(&appended) => {
-                requester.told(ErrorCode::None, out);
+                requester.on_result(ErrorCode::None, out);
             }
             Ok(appended) => {
                 let parked = ParkedMarker {
@@ -86,7 +86,7 @@ pub(crate) struct MarkerTask {
 }
 
 impl MarkerCallback for MarkerTask {
-    fn told(&self, error: ErrorCode, out: &mut Outbox) {
+    fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         out.post(TxnEvent::MarkerResult {
             task: self.task,
             partition: self.partition.clone(),
@@ -117,7 +117,7 @@ impl Parked for ParkedMarker {
             None => return,
         };
         if place.leave() {
-            self.requester.told(error, out);
+            self.requester.on_result(error, out);
         }
     }
 }

@@ -176,7 +176,7 @@ impl Duties for ShareStateDuties {
     const TOPIC: &'static str = topics::SHARE_GROUP_STATE;
     const CONTENT: &'static str = "share partitions";
 
-    fn told(&mut self, event: ShareStateEvent, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
+    fn on_event(&mut self, event: ShareStateEvent, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         match event {
             ShareStateEvent::Request(call, until) => self.send((call, until), dispatcher, now, out),
             ShareStateEvent::Call(call) => {
@@ -192,7 +192,7 @@ impl Duties for ShareStateDuties {
             }
             ShareStateEvent::TopicsDeleted(ids) => {
                 let gone = TopicGone(Arc::new(ids.into_iter().collect()));
-                dispatcher.tell_all(&gone, now);
+                dispatcher.notify_all(&gone, now);
             }
         }
     }

@@ -191,7 +191,7 @@ impl TxnDuties {
         }
     }
 
-    fn marker_told(
+    fn on_marker_result(
         &mut self,
         number: u64,
         partition: &TopicPartition,
@@ -225,7 +225,7 @@ impl TxnDuties {
             return;
         }
         if let Some(Task { markers, .. }) = self.tasks.remove(&number) {
-            dispatcher.tell(markers.shard, MarkersWritten::from(&markers), now);
+            dispatcher.notify(markers.shard, MarkersWritten::from(&markers), now);
             // A producer that waits for the end of this transaction may begin the next.
             self.verifications.hurry(&markers.transactional_id, now);
         }
@@ -246,7 +246,7 @@ impl Duties for TxnDuties {
     const TOPIC: &'static str = topics::TRANSACTION_STATE;
     const CONTENT: &'static str = "transactions";
 
-    fn told(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
+    fn on_event(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         match event {
             TxnEvent::Start(request) => {
                 let has_room = self.starting.len() < WAITING_MAX;
@@ -269,7 +269,7 @@ impl Duties for TxnDuties {
                 task,
                 partition,
                 error,
-            } => self.marker_told(task, &partition, error, dispatcher, now),
+            } => self.on_marker_result(task, &partition, error, dispatcher, now),
             TxnEvent::Verified(response) => self.verifications.on_remote_response(response, now, out),
             TxnEvent::Survey => {
                 let runtime = dispatcher.runtime();
@@ -279,7 +279,7 @@ impl Duties for TxnDuties {
             }
             TxnEvent::MarkersResponse(response) => {
                 for (task, partition, error) in self.calls.on_response(response) {
-                    self.marker_told(task, &partition, error, dispatcher, now);
+                    self.on_marker_result(task, &partition, error, dispatcher, now);
                 }
             }
         }

@@ -146,14 +146,14 @@ impl RequestCounts {
         self.of(kind.index()).version(version, connection).one();
     }
 
-    pub fn record_response(&self, api: ApiKey, told: &ErrorCounts, connection: u64) {
+    pub fn record_response(&self, api: ApiKey, errors_by_code: &ErrorCounts, connection: u64) {
         let kind = self.of(api.code() as usize);
-        if told.none > 0 {
-            kind.stripe(connection).fine.add(told.none.into());
+        if errors_by_code.none > 0 {
+            kind.stripe(connection).fine.add(errors_by_code.none.into());
         }
-        if !told.errors.is_empty() {
+        if !errors_by_code.errors.is_empty() {
             let mut errors = kind.errors.lock().expect("no panic while held");
-            for (code, count) in &told.errors {
+            for (code, count) in &errors_by_code.errors {
                 *errors.entry(*code).or_default() += u64::from(*count);
             }
         }
@@ -297,11 +297,11 @@ mod tests {
         }
         counts.came(kind(true), 18, 9);
         counts.took(kind(true), &Took::default());
-        let told = ErrorCounts {
+        let errors_by_code = ErrorCounts {
             none: 5,
             errors: vec![(3, 1), (6, 1), (3, 2)],
         };
-        counts.record_response(ApiKey::Fetch, &told, 0);
+        counts.record_response(ApiKey::Fetch, &errors_by_code, 0);
         let all = counts.all();
         let seen: Vec<_> = all
             .iter()

@@ -4,21 +4,21 @@ use milena_metrics::Counter;
 use milena_share::Acknowledgement;
 
 /// Kafka's names of the acknowledgement types, in id order starting at 1.
-pub(crate) const SAID: [&str; 4] = ["Accept", "Release", "Reject", "Renew"];
+pub(crate) const ACK_TYPES: [&str; 4] = ["Accept", "Release", "Reject", "Renew"];
 
 /// Record counts by acknowledgement type.
 #[derive(Debug, Default)]
-pub(crate) struct ShareCounts(pub [Counter; SAID.len()]);
+pub(crate) struct ShareCounts(pub [Counter; ACK_TYPES.len()]);
 
 impl ShareCounts {
     pub fn acknowledged(&self, all: &[Acknowledgement<'_>]) {
-        for said in all {
+        for ack in all {
             // One type for all records, or one for each.
-            let each = match said.types {
-                [_] => (said.last + 1 - said.first).max(0) as u64,
+            let each = match ack.types {
+                [_] => (ack.last + 1 - ack.first).max(0) as u64,
                 _ => 1,
             };
-            for kind in said.types {
+            for kind in ack.types {
                 let place = usize::try_from(*kind - 1).ok();
                 if let Some(counter) = place.and_then(|place| self.0.get(place)) {
                     counter.add(each);

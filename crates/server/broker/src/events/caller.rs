@@ -135,7 +135,7 @@ impl Caller {
             api: self.to.api,
             now: self.now.mono,
         };
-        authorizer.tell(&access, allowed);
+        authorizer.audit(&access, allowed);
         match allowed {
             true => Ok(()),
             false if authorizer.is_ready() => Err(code),

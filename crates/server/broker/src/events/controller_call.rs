@@ -126,8 +126,8 @@ impl ControllerCall {
     /// Throttles the client for at least this long after the response.
     pub fn hold_back(&mut self, ms: i32) {
         if let Some(client) = &mut self.client {
-            let told = &mut client.caller.to.throttle_time_ms;
-            *told = ms.max(*told);
+            let throttle_time_ms = &mut client.caller.to.throttle_time_ms;
+            *throttle_time_ms = ms.max(*throttle_time_ms);
         }
     }
 

@@ -155,7 +155,7 @@ pub enum GroupsEvent {
     ShareStateResult {
         gather: u64,
         partition: TopicIdPartition,
-        said: Result<ShareStateResult, ErrorCode>,
+        result: Result<ShareStateResult, ErrorCode>,
     },
     /// The result of an end offset lookup on another broker.
     EndOffsetResult(PeerResponse),
@@ -251,5 +251,5 @@ pub trait Deferred: fmt::Debug + Send {
 /// A callback for the result of writing a marker to one partition.
 pub trait MarkerCallback: fmt::Debug + Send + Sync {
     /// Called when the marker has been replicated or has failed.
-    fn told(&self, error: ErrorCode, out: &mut Outbox);
+    fn on_result(&self, error: ErrorCode, out: &mut Outbox);
 }

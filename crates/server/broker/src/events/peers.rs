@@ -181,7 +181,7 @@ impl PeerCall {
 
     /// Builds the result of this call.
     pub fn end(&self, result: Result<RawResponse, CallError>) -> PeerResponse {
-        self.return_address().told(result)
+        self.return_address().into_response(result)
     }
 
     /// Converts this into a connection-level call.
@@ -203,7 +203,7 @@ pub struct ReturnAddress {
 }
 
 impl ReturnAddress {
-    pub fn told(self, result: Result<RawResponse, CallError>) -> PeerResponse {
+    pub fn into_response(self, result: Result<RawResponse, CallError>) -> PeerResponse {
         PeerResponse {
             requester: self.requester,
             tag: self.tag,

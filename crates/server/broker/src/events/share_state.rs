@@ -126,14 +126,14 @@ impl<R: StateRequest> StateCall for Call<R> {
             }
             StateResponse::There(response) => response.decode::<R>(),
         };
-        let told = match response {
+        let result = match response {
             Ok(response) => R::only(response).unwrap_or(Err(ErrorCode::UnknownServerError)),
             Err(_) => Err(ErrorCode::NetworkException),
         };
-        if may_wait && told.as_ref().err().is_some_and(|error| is_passing(*error)) {
+        if may_wait && result.as_ref().err().is_some_and(|error| is_passing(*error)) {
             return Some(self);
         }
-        (self.then)(told, out);
+        (self.then)(result, out);
         None
     }
 

@@ -58,7 +58,7 @@ pub enum MovesEvent {
     },
     /// The metadata may have the wrong directory for this replica. The assignment is sent to the controller until it
     /// matches.
-    TellDirectory(TopicIdPartition),
+    ReportDirectory(TopicIdPartition),
     /// The metadata or a directory of a moving replica changed.
     Look,
     Stop,

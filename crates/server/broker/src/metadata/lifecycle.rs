@@ -83,7 +83,7 @@ pub struct Lifecycle {
     failed_dirs: Vec<Uuid>,
     /// The number of failed directories in the last heartbeat, and the deadline for reporting all of them.
     failed_dirs_sent: usize,
-    dirs_told_until: Instant,
+    dir_report_deadline: Instant,
     cordoned_dirs: Option<Vec<Uuid>>,
     stopping: bool,
     in_flight: bool,
@@ -137,7 +137,7 @@ impl Lifecycle {
             gives_way: false,
             failed_dirs: Vec::new(),
             failed_dirs_sent: 0,
-            dirs_told_until: Instant::NEVER,
+            dir_report_deadline: Instant::NEVER,
             cordoned_dirs: None,
             stopping: false,
             in_flight: false,
@@ -292,7 +292,7 @@ impl Lifecycle {
             return;
         }
         if self.failed_dirs_sent == self.failed_dirs.len() {
-            self.dirs_told_until = Instant::NEVER;
+            self.dir_report_deadline = Instant::NEVER;
         }
         if self.stopping && response.should_shut_down {
             self.state = LifecycleState::Gone;
@@ -440,7 +440,7 @@ impl Mailbox for Lifecycle {
                 self.failed_dirs.push(id);
                 let timeout = self.registration.as_ref().map(|r| r.dir_failure_timeout);
                 let until = timeout.map_or(Instant::NEVER, |timeout| now.mono + timeout);
-                self.dirs_told_until = self.dirs_told_until.min(until);
+                self.dir_report_deadline = self.dir_report_deadline.min(until);
                 self.beat(now, out);
             }
             LifecycleEvent::GivesWay(gives_way) => {
@@ -464,7 +464,7 @@ impl Mailbox for Lifecycle {
                 "the broker did not start serving within server.max.startup.time.ms",
             ),
             (
-                &mut self.dirs_told_until,
+                &mut self.dir_report_deadline,
                 "could not report a failed log directory to a controller within log.dir.failure.timeout.ms",
             ),
         ] {
@@ -503,7 +503,7 @@ impl Mailbox for Lifecycle {
             .min(self.register_until)
             .min(self.serve_until)
             .min(self.leave_until)
-            .min(self.dirs_told_until)
+            .min(self.dir_report_deadline)
     }
 
     fn is_finished(&self) -> bool {

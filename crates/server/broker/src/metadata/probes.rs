@@ -59,7 +59,7 @@ impl Probes {
     }
 
     /// Records a request to the active controller.
-    pub fn heard(
+    pub fn on_request(
         &mut self,
         request: &ControllerRequest,
         from: Option<ReplyTo>,
@@ -163,7 +163,7 @@ mod tests {
             throttle_time_ms: 0,
             envelope: None,
         };
-        probes.heard(&request.into(), Some(from), at, out);
+        probes.on_request(&request.into(), Some(from), at, out);
     }
 
     /// The one probe that was sent.

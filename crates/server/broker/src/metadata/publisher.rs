@@ -125,8 +125,8 @@ impl Publisher {
         self.ahead.clear();
         self.dir_sizes.clear();
         self.broker.view.set_image(image.clone());
-        self.tell_of_roles(delta.partitions(), now, out);
-        self.tell_groups_of_topics(delta, out);
+        self.notify_role_changes(delta.partitions(), now, out);
+        self.notify_groups(delta, out);
         self.notify_tiering(delta, out);
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics() {
@@ -289,16 +289,16 @@ impl Publisher {
     }
 
     /// Notifies the mailboxes that depend on this broker's roles, after the roles are applied.
-    fn tell_of_roles<'a>(
+    fn notify_role_changes<'a>(
         &self,
         changes: impl Iterator<Item = PartitionDelta<'a>>,
         now: Now,
         out: &mut Outbox,
     ) {
         let changes: Vec<PartitionDelta<'a>> = changes.collect();
-        self.tell_followers(&changes, out);
+        self.notify_followers(&changes, out);
         for change in &changes {
-            self.tell_coordinator(change, out);
+            self.notify_coordinator(change, out);
             let id = TopicIdPartition::new(change.topic_id, change.partition);
             self.broker.waiting.wake(id, out);
         }
@@ -329,7 +329,7 @@ impl Publisher {
     }
 
     /// Reports the replicas that this broker starts or stops following. Single-replica partitions are skipped.
-    fn tell_followers(&self, changes: &[PartitionDelta<'_>], out: &mut Outbox) {
+    fn notify_followers(&self, changes: &[PartitionDelta<'_>], out: &mut Outbox) {
         let mut all = Vec::new();
         for change in changes {
             let replicas = |p: Option<&Arc<Assigned>>| p.map_or(0, |p| p.replicas.len());
@@ -360,7 +360,7 @@ impl Publisher {
     }
 
     /// Notifies the coordinator that owns the partition of its election or resignation.
-    fn tell_coordinator(&self, change: &PartitionDelta<'_>, out: &mut Outbox) {
+    fn notify_coordinator(&self, change: &PartitionDelta<'_>, out: &mut Outbox) {
         let (topic, shard) = (change.topic.name.as_str(), change.partition);
         if !topics::is_internal(topic) {
             return;
@@ -369,19 +369,19 @@ impl Publisher {
         let elected = change.new.filter(|p| p.leader == self.me().0);
         if elected.is_none() || self.missed_a_leader(change) {
             let resigned = LogEvent::Resigned { shard, epoch };
-            out.posts.extend(topics::tell_coordinator(topic, resigned));
+            out.posts.extend(topics::coordinator_action(topic, resigned));
         }
         if let Some(elected) = elected {
             let epoch = Epoch(elected.leader_epoch);
             let elected = LogEvent::Elected { shard, epoch };
-            out.posts.extend(topics::tell_coordinator(topic, elected));
+            out.posts.extend(topics::coordinator_action(topic, elected));
         }
     }
 
     /// Makes a coordinator drop a shard whose log was missing. A failed load is not repeated in the same epoch.
     fn reset_coordinator(topic: &str, shard: i32, out: &mut Outbox) {
         let resigned = LogEvent::Resigned { shard, epoch: None };
-        out.posts.extend(topics::tell_coordinator(topic, resigned));
+        out.posts.extend(topics::coordinator_action(topic, resigned));
     }
 
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
@@ -395,7 +395,7 @@ impl Publisher {
     }
 
     /// Group assignments depend on the set of partitions and on their racks.
-    fn tell_groups_of_topics(&self, delta: &Delta, out: &mut Outbox) {
+    fn notify_groups(&self, delta: &Delta, out: &mut Outbox) {
         let placed = |p: Option<&Arc<Assigned>>| p.map(|p| p.replicas.clone());
         let changed = delta
             .partitions()

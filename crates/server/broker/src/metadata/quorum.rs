@@ -2,7 +2,7 @@
 //! effects in order, appends the controller's records, and responds once they are committed.
 
 mod appending;
-mod telling;
+mod change_log;
 mod watching;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -64,7 +64,7 @@ pub struct Quorum {
     /// Parked responses, by the high watermark that releases them.
     parked: BTreeMap<Offset, Vec<Parked>>,
     /// Log lines about metadata changes, by the high watermark that releases them.
-    told: VecDeque<(Offset, LogLine)>,
+    pending_log_lines: VecDeque<(Offset, LogLine)>,
     raft_requests: BTreeMap<u64, (ReplyTo, usize)>,
     next_token: u64,
     /// In-flight requests to other voters.
@@ -119,7 +119,7 @@ impl Quorum {
             committed: parts.is_controller.then(Loader::default),
             next: Offset::ZERO,
             parked: BTreeMap::new(),
-            told: VecDeque::new(),
+            pending_log_lines: VecDeque::new(),
             raft_requests: BTreeMap::new(),
             next_token: 0,
             calls: RaftCalls::default(),
@@ -256,7 +256,7 @@ impl Quorum {
     /// rejected, because only the next leader knows whether their records will be committed.
     fn step_down(&mut self, leader: Option<i32>, out: &mut Outbox) {
         self.active = None;
-        self.told.clear();
+        self.pending_log_lines.clear();
         self.controller.on_resigned(leader);
         let parked = std::mem::take(&mut self.parked);
         let parked = parked.into_values().flatten().map(|waiting| waiting.call);
@@ -372,8 +372,8 @@ impl Quorum {
         let is_snapshot_due = self.snapshots.loaded(batch.bytes as u64, now.mono);
         let wants_snapshot = is_snapshot_due && !self.snapshot_under_way;
         // The NoOp records that an idle controller writes twice a second wake no other mailbox.
-        let says_nothing = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
-        if says_nothing && !wants_snapshot && self.is_published_to(batch.base_offset) {
+        let is_no_op = records.iter().all(|r| matches!(r, MetadataRecord::NoOp(_)));
+        if is_no_op && !wants_snapshot && self.is_published_to(batch.base_offset) {
             self.broker.view.set_published(last.offset);
             return Ok(());
         }
@@ -454,7 +454,7 @@ impl Quorum {
                 if let ControllerRequest::BrokerRegistration(request) = &**request {
                     context.earlier_hung_up = self.probes.has_hung_up(request.broker_id);
                 }
-                self.probes.heard(request, from, now, out);
+                self.probes.on_request(request, from, now, out);
                 let decision = self.controller.handle(request, context, now);
                 if let Some(left) = self.controller.take_allowance() {
                     self.broker.view.quotas.settle(&mut call, left, now.mono);
@@ -489,7 +489,7 @@ impl Quorum {
         let Some(committed) = self.raft.high_watermark() else {
             return;
         };
-        self.tell_committed(committed);
+        self.log_committed(committed);
         let others = out.replies.len();
         while let Some(entry) = self.parked.first_entry()
             && *entry.key() <= committed

@@ -8,7 +8,7 @@ use milena_protocol::{
     EndQuorumEpochRequest, FetchRequest, FetchSnapshotRequest, RemoveRaftVoterRequest,
     UpdateRaftVoterRequest, VoteRequest,
 };
-use milena_raft::{Event, Peer, RaftRequest, RaftResponse, CallError as Unheard};
+use milena_raft::{Event, Peer, RaftRequest, RaftResponse, CallError as RaftCallError};
 
 use crate::events::controller_call::QuorumRequest;
 use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
@@ -28,11 +28,11 @@ struct Sent {
     api: ApiKey,
     peer: i32,
     /// Whether the address came from ZooKeeper.
-    is_told: bool,
+    is_zk_address: bool,
 }
 
 /// A peer's address according to ZooKeeper. Ids below −1 denote bootstrap peers, which may know the leader.
-fn told(peer: i32, controllers: &Controllers) -> Option<&(String, u16)> {
+fn zk_address(peer: i32, controllers: &Controllers) -> Option<&(String, u16)> {
     match usize::try_from(-2 - i64::from(peer)) {
         Ok(index) => controllers.values().nth(index % controllers.len().max(1)),
         Err(_) => controllers.get(&peer),
@@ -54,9 +54,9 @@ impl RaftCalls {
         // ApiVersions verifies the endpoint that the voter set will store, so no other address can replace it.
         let is_fixed =
             matches!(request, RaftRequest::ApiVersions(_)) || self.elsewhere.contains(&peer);
-        let told = told(peer, controllers).filter(|_| !is_fixed);
-        let is_told = told.is_some();
-        let (host, port) = told.cloned().unwrap_or((to.host, to.port));
+        let address = zk_address(peer, controllers).filter(|_| !is_fixed);
+        let is_zk_address = address.is_some();
+        let (host, port) = address.cloned().unwrap_or((to.host, to.port));
         let call = PeerCall {
             to: PeerAddress::At { host, port },
             lane: Lane::Quorum,
@@ -69,7 +69,7 @@ impl RaftCalls {
         let sent = Sent {
             api: call.request.api(),
             peer,
-            is_told,
+            is_zk_address,
         };
         self.sent.insert(correlation, sent);
         out.call(call);
@@ -78,14 +78,14 @@ impl RaftCalls {
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
         let correlation = response.tag;
-        let Sent { api, peer, is_told } = self.sent.remove(&correlation)?;
+        let Sent { api, peer, is_zk_address } = self.sent.remove(&correlation)?;
         let result = decode(api, response).map_err(|error| match error {
-            CallError::UnsupportedVersion => Unheard::UnsupportedVersion,
-            CallError::Refused => Unheard::Refused,
-            _ => Unheard::Unreachable,
+            CallError::UnsupportedVersion => RaftCallError::UnsupportedVersion,
+            CallError::Refused => RaftCallError::Refused,
+            _ => RaftCallError::Unreachable,
         });
-        if matches!(result, Err(Unheard::Refused | Unheard::Unreachable)) {
-            if is_told {
+        if matches!(result, Err(RaftCallError::Refused | RaftCallError::Unreachable)) {
+            if is_zk_address {
                 self.elsewhere.insert(peer)
             } else {
                 self.elsewhere.remove(&peer)

@@ -3,7 +3,7 @@
 use milena_metrics::{Family, Sink};
 
 use crate::broker::Broker;
-use crate::counts::shares::SAID;
+use crate::counts::shares::ACK_TYPES;
 
 static SESSIONS: Family = Family::gauge(
     "kafka_server_sharesessioncache_sharesessionscount",
@@ -27,8 +27,8 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     sink.one(&PARTITIONS, partitions as f64);
     if sink.family(&ACKNOWLEDGED) {
         let counters = &broker.view.counts.shares.0;
-        for (said, counter) in SAID.iter().zip(counters) {
-            sink.series(&[("ackType", (*said).into())], counter.get() as f64);
+        for (ack_type, counter) in ACK_TYPES.iter().zip(counters) {
+            sink.series(&[("ackType", (*ack_type).into())], counter.get() as f64);
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Row {
 impl Row {
     /// Returns `None` if the partition has left the directory since its offsets were read, because another may have its
     /// name now.
-    pub(crate) fn say(&self, offset: Offset) -> Option<(&TopicPartition, Offset)> {
+    pub(crate) fn entry(&self, offset: Offset) -> Option<(&TopicPartition, Offset)> {
         let is_here = self.hosted.lies_in(self.dir);
         is_here.then_some((&self.hosted.partition.name, offset))
     }
@@ -35,7 +35,7 @@ pub(crate) fn write_checkpoints(dir: &LogDir, rows: &[Row]) -> Result<(), Fault>
 pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
     dir.write_recovery_points(
         rows.iter()
-            .filter_map(|row| row.say(row.end.recovery_point)),
+            .filter_map(|row| row.entry(row.end.recovery_point)),
     )
 }
 
@@ -43,16 +43,16 @@ pub(crate) fn write_log_starts(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> 
     let moved = rows
         .iter()
         .filter(|row| row.end.is_tiered || row.end.log_start > row.end.first_segment_base);
-    dir.write_log_starts(moved.filter_map(|row| row.say(row.end.log_start)))
+    dir.write_log_starts(moved.filter_map(|row| row.entry(row.end.log_start)))
 }
 
 pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
-    dir.write_high_watermarks(rows.iter().filter_map(|row| row.say(row.high_watermark)))
+    dir.write_high_watermarks(rows.iter().filter_map(|row| row.entry(row.high_watermark)))
 }
 
 pub(crate) fn write_cleaned_to(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
     let here = rows.iter().filter(|row| row.hosted.dir() == row.dir);
-    dir.write_cleaner_offsets(here.filter_map(|row| row.say(row.hosted.cleaned_to()?)))
+    dir.write_cleaner_offsets(here.filter_map(|row| row.entry(row.hosted.cleaned_to()?)))
 }
 
 /// The rows of one directory's checkpoints, for these partitions.

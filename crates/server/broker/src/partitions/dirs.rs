@@ -26,7 +26,7 @@ use crate::partitions::pace::Pace;
 use crate::partitions::reserve::{Reserve, ReservingDisk};
 
 /// A log gets its own log line only if recovery verified at least this many bytes of it.
-const RECOVERED_BYTES_SAID: u64 = 64 << 20;
+const RECOVERED_BYTES_LOGGED: u64 = 64 << 20;
 
 /// The maximum number of partitions for which a directory from AlterReplicaLogDirs is remembered in advance.
 const PREFERRED_MAX: usize = 10_000;
@@ -253,7 +253,7 @@ impl Dirs {
             return Err(Fault::new(&log.dir(), std::io::ErrorKind::NotFound.into()));
         }
         let is_news = opened.truncated_bytes > 0 || opened.dropped_segments > 0;
-        if is_news || opened.recovered_bytes >= RECOVERED_BYTES_SAID {
+        if is_news || opened.recovered_bytes >= RECOVERED_BYTES_LOGGED {
             info!(
                 %partition,
                 segments = opened.recovered_segments,
@@ -398,7 +398,7 @@ impl Partitions {
     }
 
     /// Reports a replica's directory to the controller (KIP-858).
-    pub(crate) fn tell_directory(&self, id: TopicIdPartition, index: usize, out: &mut Outbox) {
+    pub(crate) fn report_directory(&self, id: TopicIdPartition, index: usize, out: &mut Outbox) {
         let request = AssignReplicasToDirsRequest {
             broker_id: self.view.node().0,
             broker_epoch: self.view.broker_epoch(),

@@ -177,7 +177,7 @@ impl Partitions {
             .partition
             .with_log(|log| log.drop_oldest_segment(now, high_watermark));
         Ok(dropped.transpose()?.flatten().and_then(|dropped| {
-            tell(&hosted, dropped);
+            log_dropped(&hosted, dropped);
             self.remove_deleted(&hosted)
         }))
     }
@@ -208,7 +208,7 @@ fn oldest(hosted: &Arc<Hosted>) -> Option<Timestamp> {
     oldest.ok().flatten()
 }
 
-fn tell(hosted: &Hosted, dropped: Dropped) {
+fn log_dropped(hosted: &Hosted, dropped: Dropped) {
     let name = &hosted.partition.name;
     let (topic, partition) = (name.topic.as_str(), name.partition);
     let Dropped {

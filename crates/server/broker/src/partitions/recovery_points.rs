@@ -65,7 +65,7 @@ impl Partitions {
             }
         }
         for row in rows(self.all_open(), dir) {
-            if let Some((name, point)) = row.say(row.end.recovery_point) {
+            if let Some((name, point)) = row.entry(row.end.recovery_point) {
                 points.insert(name.clone(), point);
             }
         }

@@ -31,7 +31,7 @@ struct Behind(BTreeMap<TopicIdPartition, Leader>);
 
 impl Behind {
     /// Applies a replica's metadata, and returns the update for the catch-up mailbox, if any.
-    fn told(&mut self, following: Following) -> Option<(TopicIdPartition, Option<Leader>)> {
+    fn update(&mut self, following: Following) -> Option<(TopicIdPartition, Option<Leader>)> {
         let id = following.id;
         let behind = following.leader.filter(|_| !following.in_sync);
         let before = match behind {
@@ -65,7 +65,7 @@ impl Followers {
     }
 
     fn assign(&mut self, all: Vec<Following>, now: Now, out: &mut Outbox) {
-        let for_other: Vec<_> = all.iter().filter_map(|f| self.behind.told(*f)).collect();
+        let for_other: Vec<_> = all.iter().filter_map(|f| self.behind.update(*f)).collect();
         if !for_other.is_empty() {
             out.post(CatchUpEvent::Assigned(for_other));
         }
@@ -144,23 +144,23 @@ mod tests {
     #[test]
     fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
         let mut behind = Behind::default();
-        assert_eq!(behind.told(following(Some(FIRST), true)), None);
+        assert_eq!(behind.update(following(Some(FIRST), true)), None);
         assert_eq!(
-            behind.told(following(Some(FIRST), false)),
+            behind.update(following(Some(FIRST), false)),
             Some((ID, Some(FIRST)))
         );
         assert_eq!(behind.take(ID, FIRST.1), Some(FIRST));
         assert_eq!(behind.take(ID, FIRST.1), None);
-        assert_eq!(behind.told(following(Some(FIRST), true)), None);
+        assert_eq!(behind.update(following(Some(FIRST), true)), None);
     }
 
     #[test]
     fn a_replica_that_caught_up_with_an_earlier_leader_is_still_behind() {
         let mut behind = Behind::default();
-        behind.told(following(Some(FIRST), false));
-        behind.told(following(Some(SECOND), false));
+        behind.update(following(Some(FIRST), false));
+        behind.update(following(Some(SECOND), false));
         assert_eq!(behind.take(ID, FIRST.1), None);
-        assert_eq!(behind.told(following(None, false)), Some((ID, None)));
+        assert_eq!(behind.update(following(None, false)), Some((ID, None)));
         assert_eq!(behind.take(ID, SECOND.1), None);
     }
 }

@@ -128,7 +128,7 @@ pub fn start(
     let controller = controller(&config, &owned.cluster_id, bootstrap, &mut prng);
     let raft = raft_config(&config, &settings, &owned);
     let dirs = Dirs::new(reserving, owned.dirs, owned.metadata_only);
-    if settings.listeners.iter().any(|l| l.tells_arrival) {
+    if settings.listeners.iter().any(|l| l.advertises_local_address) {
         unmounted::check_alone(&config, &disk, now)?;
     }
     let broker = Broker::new(settings, config.clone(), dirs, prng.fork());
@@ -351,11 +351,11 @@ fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
         .zip(&bound.ports)
         .map(|(listener, port)| {
             let endpoint = &listener.endpoint;
-            let mut told = advertised.iter().chain(&controllers);
-            let told = told.find(|e| e.listener == endpoint.listener);
+            let mut announced = advertised.iter().chain(&controllers);
+            let announced = announced.find(|e| e.listener == endpoint.listener);
             // A listener that is not advertised may use the wildcard address in any cluster.
-            let tells_arrival = told.is_some_and(|told| told.host == ANY_ADDRESS);
-            let told = told.unwrap_or(endpoint);
+            let advertises_local_address = announced.is_some_and(|announced| announced.host == ANY_ADDRESS);
+            let announced = announced.unwrap_or(endpoint);
             ListenerSettings {
                 name: endpoint.listener.clone(),
                 kind: if listener.controller {
@@ -365,13 +365,13 @@ fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
                 },
                 bind_host: endpoint.host.clone(),
                 bind_port: *port,
-                advertised_host: match told.host.as_str() {
+                advertised_host: match announced.host.as_str() {
                     "" | ANY_ADDRESS => bound.host.clone(),
                     host => host.to_owned(),
                 },
-                tells_arrival,
+                advertises_local_address,
                 container_network: config.container_network(),
-                advertised_port: if told.port == 0 { *port } else { told.port },
+                advertised_port: if announced.port == 0 { *port } else { announced.port },
                 security_protocol: endpoint.protocol.id(),
                 logins: None,
             }

@@ -39,7 +39,7 @@ pub(super) fn check_empty(
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
     let reason = match image.cluster.broker(config.node_id().0) {
-        Some(_) => Missing::of(&image, config, &**disk, &formatted).told(locked),
+        Some(_) => Missing::of(&image, config, &**disk, &formatted).reason(locked),
         None if formatted.iter().any(|dir| holds_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
             Some("this node's metadata log does not show which partitions it held".to_owned())
@@ -111,7 +111,7 @@ impl Missing {
     }
 
     /// The reason to reject an empty directory, if any. A failed directory may hold the missing partitions.
-    fn told(self, locked: &[LogDir]) -> Option<String> {
+    fn reason(self, locked: &[LogDir]) -> Option<String> {
         let failed = locked.iter().filter(|dir| dir.is_failed()).count();
         let example = self.example.filter(|_| self.ids.len() > failed)?;
         reached("an empty log directory where partitions lay");

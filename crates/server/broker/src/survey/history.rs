@@ -71,7 +71,7 @@ impl LagHistory {
 
     pub fn of(&self, group: &str, topic: &str, now: Instant) -> Vec<LagSample> {
         let samples = self.samples.get(&(group.to_owned(), topic.to_owned()));
-        let told = samples.into_iter().flatten().filter_map(|sample| {
+        let recent = samples.into_iter().flatten().filter_map(|sample| {
             let ago = minute_of(now).saturating_sub(sample.minute);
             (ago <= MINUTES).then_some(LagSample {
                 minutes_ago: ago as i16,
@@ -79,7 +79,7 @@ impl LagHistory {
                 seconds: sample.seconds,
             })
         });
-        told.collect()
+        recent.collect()
     }
 }
 

@@ -130,7 +130,7 @@ impl Cleaner {
             return;
         }
         let mut candidates = self.candidates(now, out);
-        self.tell(now);
+        self.update_metrics(now);
         candidates.sort_by(|a, b| {
             let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
             ratio(b).total_cmp(&ratio(a))
@@ -141,7 +141,7 @@ impl Cleaner {
     }
 
     /// Updates the metrics with the results of the last scan.
-    fn tell(&self, now: Now) {
+    fn update_metrics(&self, now: Now) {
         let dir = |id: &TopicIdPartition| self.broker.partitions.lies_in(*id);
         let counts = &self.broker.view.counts.cleaner;
         let uncleanable = lock(&self.pool.uncleanable).clone();

@@ -148,7 +148,7 @@ impl Housekeeper {
             });
             match kept {
                 Some(Ok(done)) => {
-                    tell_retained(&hosted, &done);
+                    log_retention(&hosted, &done);
                     if let Some(flush) = done.rolled {
                         self.flush(id, &flush, now, out);
                     }
@@ -289,8 +289,8 @@ impl Housekeeper {
     ) -> Result<(), String> {
         let disk = self.broker.partitions.dirs.disk.clone();
         let dir = &self.broker.view.settings.metadata_dir;
-        let said = |fault: milena_raft::Fault| fault.to_string();
-        let mut writer = SnapshotWriter::create(disk, dir, builder.id()).map_err(said)?;
+        let to_message = |fault: milena_raft::Fault| fault.to_string();
+        let mut writer = SnapshotWriter::create(disk, dir, builder.id()).map_err(to_message)?;
         // One record at a time: together they may take more memory than the image itself.
         let mut done = Ok(());
         let written = image.write(image.metadata_version(), &mut |(record, version)| {
@@ -298,14 +298,14 @@ impl Housekeeper {
                 let value = record.encode(version).map_err(|e| e.to_string());
                 done = value.and_then(|value| {
                     builder.append(value, now.wall);
-                    writer.append(&builder.take()).map_err(said)
+                    writer.append(&builder.take()).map_err(to_message)
                 });
             }
         });
         written.map_err(|e| e.0)?;
         done?;
-        writer.append(&builder.finish(now.wall)).map_err(said)?;
-        writer.freeze().map(|_| ()).map_err(said)
+        writer.append(&builder.finish(now.wall)).map_err(to_message)?;
+        writer.freeze().map(|_| ()).map_err(to_message)
     }
 
     /// Checks whether any offset of a due checkpoint has changed, without locking any partition.
@@ -387,7 +387,7 @@ fn name_together(dir: &LogDir, new: &[Arc<Hosted>]) -> Result<(), Fault> {
     on_each(new, |log| log.write_topic_id_step(IdStep::Done))
 }
 
-fn tell_retained(hosted: &Hosted, done: &Retained) {
+fn log_retention(hosted: &Hosted, done: &Retained) {
     let name = &hosted.partition.name;
     if done.segments > 0 {
         let reason = done.reasons.join(", ");

@@ -20,7 +20,7 @@ pub type Controllers = BTreeMap<i32, (String, u16)>;
 pub(super) struct Addresses {
     controllers: ArcSwap<Controllers>,
     /// Whether the warning about a second broker and a missing advertised address has been logged.
-    is_told: AtomicBool,
+    has_warned: AtomicBool,
 }
 
 impl View {
@@ -36,7 +36,7 @@ impl View {
     /// Whether this broker is the only one. Otherwise it needs a single address that is valid for all clients.
     fn is_alone(&self) -> bool {
         let is_alone = self.image().cluster.brokers.len() < 2;
-        if !is_alone && !self.addresses.is_told.swap(true, Ordering::Relaxed) {
+        if !is_alone && !self.addresses.has_warned.swap(true, Ordering::Relaxed) {
             warn!(
                 "another broker has joined, and advertised.listeners is not set: this machine's name, {}, is \
                  advertised to clients. Set it, or the next start will fail",
@@ -64,28 +64,28 @@ impl View {
             && own
                 .container_network
                 .is_some_and(|network| network.is_neighbor(caller.host));
-        if is_neighbor || own.tells_arrival && self.is_alone() {
+        if is_neighbor || own.advertises_local_address && self.is_alone() {
             return Some((caller.arrived_at.to_string().into(), own.bind_port));
         }
-        let told = (endpoint.host.clone(), endpoint.port);
+        let advertised = (endpoint.host.clone(), endpoint.port);
         let inner = broker.listeners.get(CONTAINERS);
         let Some(inner) = inner.filter(|_| self.settings.inter_broker_listener == CONTAINERS)
         else {
-            return Some(told);
+            return Some(advertised);
         };
         let is_here = caller.is_local;
         if broker.id == self.settings.node.0 {
             return Some(if is_here {
                 ("localhost".into(), own.bind_port)
             } else {
-                told
+                advertised
             });
         }
-        let is_same = told.0 == *own.advertised_host && told.1 == own.advertised_port;
+        let is_same = advertised.0 == *own.advertised_host && advertised.1 == own.advertised_port;
         Some(if is_here || is_same {
             (inner.host.clone(), inner.port)
         } else {
-            told
+            advertised
         })
     }
 }

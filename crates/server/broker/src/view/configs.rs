@@ -119,8 +119,8 @@ impl View {
         let all = image.configs.get(&ConfigResource::default_broker());
         let topics = all.iter().filter_map(|(stored, value)| {
             let (key, id) = OwnKey::parse_stored(stored)?;
-            let is_told = key.name == RETENTION_ON_FULL && switch(value) == Some(true);
-            is_told.then(|| id.parse().ok()).flatten()
+            let is_enabled = key.name == RETENTION_ON_FULL && switch(value) == Some(true);
+            is_enabled.then(|| id.parse().ok()).flatten()
         });
         // An earlier version accepted the key for this topic, whose loss would hide every remote segment.
         let remote_metadata = image.topics.id(milena_tiered::catalog::TOPIC);

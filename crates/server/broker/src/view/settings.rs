@@ -31,7 +31,7 @@ pub struct ListenerSettings {
     pub advertised_port: u16,
     /// True if `advertised.listeners` is unset and `listeners` has 0.0.0.0. A single node then advertises the address
     /// that each client connected to.
-    pub tells_arrival: bool,
+    pub advertises_local_address: bool,
     /// Clients in this network receive the address that they connected to.
     pub container_network: Option<milena_config::ContainerNetwork>,
     /// Kafka's security protocol id, where 0 is PLAINTEXT.

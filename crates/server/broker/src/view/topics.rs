@@ -18,7 +18,7 @@ pub const SHARE_GROUP_STATE: &str = INTERNAL[2];
 const NAME_CHARS_MAX: usize = 249;
 
 /// Routes a partition event to the coordinator that owns the topic. Returns `None` for other topics.
-pub(crate) fn tell_coordinator(topic: &str, event: LogEvent) -> Option<Post> {
+pub(crate) fn coordinator_action(topic: &str, event: LogEvent) -> Option<Post> {
     match topic {
         CONSUMER_OFFSETS => Some(Post::Groups(CoordinatorEvent::Log(event))),
         TRANSACTION_STATE => Some(Post::Transactions(CoordinatorEvent::Log(event))),

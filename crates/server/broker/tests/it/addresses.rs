@@ -11,7 +11,7 @@ const EVERYWHERE: &str =
     "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://n1:9093\noffsets.topic.replication.factor=1\n";
 
 /// The addresses returned to a client that connected to this address.
-fn told(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
+fn advertised(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
     lone.arrived_at = arrived_at.parse::<IpAddr>().unwrap();
     let on = lone.connect();
     let response = lone.request(on, 12, &MetadataRequest::default());
@@ -29,8 +29,8 @@ fn told(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
 #[test]
 fn a_single_node_advertises_the_address_that_the_client_connected_to() {
     let mut lone = Lone::start(EVERYWHERE);
-    assert_eq!(told(&mut lone, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
-    assert_eq!(told(&mut lone, "::1"), ["::1:9092"; 2]);
+    assert_eq!(advertised(&mut lone, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
+    assert_eq!(advertised(&mut lone, "::1"), ["::1:9092"; 2]);
     let on = lone.connect();
     let request = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],
@@ -43,5 +43,5 @@ fn a_single_node_advertises_the_address_that_the_client_connected_to() {
 
     // From now on, all brokers must advertise the same address for this one.
     register_other(&mut lone, true);
-    assert_eq!(told(&mut lone, "10.1.2.3"), ["n1:9092"; 2]);
+    assert_eq!(advertised(&mut lone, "10.1.2.3"), ["n1:9092"; 2]);
 }

@@ -101,9 +101,9 @@ fn an_empty_directory_is_refused_if_it_held_partitions() {
     let disk = used();
     rename(&disk, TWO, ASIDE);
     disk.create_dir_all(Path::new(TWO)).unwrap();
-    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(said.contains("is its disk mounted?"), "{said}");
-    assert!(said.contains("format --ignore-formatted -t"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(message.contains("is its disk mounted?"), "{message}");
+    assert!(message.contains("format --ignore-formatted -t"), "{message}");
     assert_eq!(meta(&disk, TWO), None, "the mount point is left empty");
     // The disk is permanently lost, and its replacement is formatted as the error advises.
     format_them(&disk, 2);
@@ -116,8 +116,8 @@ fn an_empty_metadata_log_directory_is_refused_with_the_same_hint() {
     let disk = used();
     rename(&disk, ONE, ASIDE);
     disk.create_dir_all(Path::new(ONE)).unwrap();
-    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(said.contains("is its disk mounted?"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(message.contains("is its disk mounted?"), "{message}");
 }
 
 #[test]
@@ -133,11 +133,11 @@ fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
     let disk = used();
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
-    let said = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
-    assert!(said.contains("does not show which partitions"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
+    assert!(message.contains("does not show which partitions"), "{message}");
     disk.remove_dir_all(&Path::new(TWO).join("t-0")).unwrap();
-    let said = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
-    assert!(said.contains("is missing or empty"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO, "/data/three"]).unwrap_err();
+    assert!(message.contains("is missing or empty"), "{message}");
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(2));
     format_them(&disk, 2);
     let new = start_on(&disk, &[ONE, TWO, "/data/three"]);
@@ -153,8 +153,8 @@ fn swapped_disks_are_refused() {
         rename(&disk, ASIDE, TWO);
     };
     swap();
-    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(said.contains("have two disks changed places?"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(message.contains("have two disks changed places?"), "{message}");
     swap();
     assert_eq!(start_on(&disk, &[ONE, TWO]), Ok(()));
 }
@@ -163,8 +163,8 @@ fn swapped_disks_are_refused() {
 fn a_copy_of_another_directory_is_refused() {
     let disk = used();
     set_meta(&disk, TWO, &meta(&disk, ONE).unwrap());
-    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(said.contains("one is a copy of the other"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(message.contains("one is a copy of the other"), "{message}");
 }
 
 /// A refused directory may belong to another node. The other directories keep their clean shutdown markers.
@@ -175,8 +175,8 @@ fn a_refused_start_changes_no_directory() {
     replace(&*disk, &marker, b"{\"version\":0,\"brokerEpoch\":9}").unwrap();
     let own = meta(&disk, TWO).unwrap();
     set_meta(&disk, TWO, &own.replace("node.id=1", "node.id=2"));
-    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(said.contains("belongs to node 2"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(message.contains("belongs to node 2"), "{message}");
     assert!(disk.stat(&marker).unwrap().is_some());
 }
 
@@ -201,6 +201,6 @@ fn a_directory_without_an_id_gets_a_permanent_one() {
     set_meta(&disk, ONE, &first);
     let metadata = Path::new(ONE).join("__cluster_metadata-0");
     disk.remove_dir_all(&metadata).unwrap();
-    let said = start_on(&disk, &[ONE, TWO]).unwrap_err();
-    assert!(said.contains("ZooKeeper"), "{said}");
+    let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
+    assert!(message.contains("ZooKeeper"), "{message}");
 }

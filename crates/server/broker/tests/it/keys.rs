@@ -256,10 +256,10 @@ controller.quorum.election.backoff.max.ms=800
         ..Default::default()
     };
     lone.forget();
-    let told = lone.now.mono.as_millis();
+    let resigned_at = lone.now.mono.as_millis();
     lone.request(on, 0, &request);
     lone.pass(500);
-    assert_eq!(sent(&lone, ApiKey::Vote)[0].0 - told, 400);
+    assert_eq!(sent(&lone, ApiKey::Vote)[0].0 - resigned_at, 400);
 }
 
 #[test]
@@ -513,7 +513,7 @@ fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
 }
 
 #[test]
-fn the_metadata_log_has_segments_as_the_keys_say() {
+fn the_metadata_log_rolls_by_the_configured_size_and_age() {
     let disk = SimDisk::new(1);
     let keys = "
 metadata.log.segment.bytes=8388608
@@ -611,9 +611,9 @@ fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
 }
 
 #[test]
-fn a_client_is_told_how_large_its_metrics_may_be() {
+fn get_telemetry_subscriptions_returns_telemetry_max_bytes() {
     let mut lone = Lone::start("telemetry.max.bytes=700\n");
     let on = lone.connect();
-    let told = lone.request(on, 0, &GetTelemetrySubscriptionsRequest::default());
-    assert_eq!((told.error_code, told.telemetry_max_bytes), (0, 700));
+    let response = lone.request(on, 0, &GetTelemetrySubscriptionsRequest::default());
+    assert_eq!((response.error_code, response.telemetry_max_bytes), (0, 700));
 }

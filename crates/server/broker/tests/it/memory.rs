@@ -190,9 +190,9 @@ fn join(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let told = lone.request(on, 5, &request);
+    let response = lone.request(on, 5, &request);
     let again = JoinGroupRequest {
-        member_id: told.member_id,
+        member_id: response.member_id,
         ..request
     };
     assert_eq!(lone.request(on, 5, &again).error_code, 0);

@@ -111,8 +111,8 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let told = lone.request(on, 0, &snapshot);
-    assert_eq!(told.topics[0].partitions[0].current_leader.leader_id, 1);
+    let response = lone.request(on, 0, &snapshot);
+    assert_eq!(response.topics[0].partitions[0].current_leader.leader_id, 1);
     let fetch = FetchRequest {
         topics: vec![fetch_request::FetchTopic {
             topic: topic_name.into(),

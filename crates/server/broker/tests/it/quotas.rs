@@ -97,8 +97,8 @@ fn a_producer_is_served_and_then_throttled() {
     assert_eq!(produce(&mut lone, on, 500_000), 0, "there is no quota");
     set_quota(&mut lone, CLIENT, "producer_byte_rate", Some(10_000.0));
     assert_eq!(produce(&mut lone, on, 99_000), 0, "ten seconds' worth");
-    let told = produce(&mut lone, on, 50_000);
-    assert!((4_900..5_100).contains(&told), "{told} ms");
+    let throttle_ms = produce(&mut lone, on, 50_000);
+    assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
     lone.pass(1_000);
     set_quota(&mut lone, CLIENT, "producer_byte_rate", Some(100_000.0));
     assert_eq!(produce(&mut lone, on, 1_000), 0, "the new quota holds");
@@ -186,12 +186,12 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
     let key = "controller_mutation_rate";
     set_quota(&mut lone, CLIENT, key, Some(1.0));
     assert_eq!(create(&mut lone, "a", 30, 7), (NONE, 0), "it may overdraw");
-    let (code, told) = create(&mut lone, "b", 1, 7);
+    let (code, throttle_ms) = create(&mut lone, "b", 1, 7);
     assert_eq!(code, QUOTA_EXCEEDED);
-    assert!((18_000..=19_000).contains(&told), "{told} ms");
-    let (code, told) = create(&mut lone, "b", 1, 5);
+    assert!((18_000..=19_000).contains(&throttle_ms), "{throttle_ms} ms");
+    let (code, throttle_ms) = create(&mut lone, "b", 1, 5);
     assert_eq!(code, NONE, "an old client does not know the code");
-    assert!((19_000..=20_000).contains(&told), "{told} ms");
+    assert!((19_000..=20_000).contains(&throttle_ms), "{throttle_ms} ms");
     let on = lone.connect();
     let request = DeleteTopicsRequest {
         topic_names: vec!["a".into()],
@@ -231,8 +231,8 @@ fn the_request_quota_throttles_a_client_for_at_most_a_second() {
     assert_eq!(send(&mut lone).throttle_time_ms, 0);
     // The quota for ten seconds is 100 ms of thread time, as measured by the I/O layer.
     lone.busy(std::time::Duration::from_millis(105));
-    let told = send(&mut lone).throttle_time_ms;
-    assert!((490..=500).contains(&told), "{told} ms");
+    let throttle_ms = send(&mut lone).throttle_time_ms;
+    assert!((490..=500).contains(&throttle_ms), "{throttle_ms} ms");
     lone.busy(std::time::Duration::from_secs(5));
     assert_eq!(send(&mut lone).throttle_time_ms, 1000);
     // Other nodes are exempt.

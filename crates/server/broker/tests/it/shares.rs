@@ -48,10 +48,10 @@ impl Member {
         }
     }
 
-    fn request(&mut self, says: &[(i64, i64, i8)], records_max: i32) -> ShareFetchRequest {
+    fn request(&mut self, acks: &[(i64, i64, i8)], records_max: i32) -> ShareFetchRequest {
         let partition = fetch::FetchPartition {
             partition_index: 0,
-            acknowledgement_batches: says
+            acknowledgement_batches: acks
                 .iter()
                 .map(|(first, last, what)| fetch::AcknowledgementBatch {
                     first_offset: *first,
@@ -86,14 +86,14 @@ impl Member {
     }
 
     /// Acknowledges records and fetches more.
-    fn fetch(&mut self, lone: &mut Lone, says: &[(i64, i64, i8)], records_max: i32) -> Got {
-        let request = self.request(says, records_max);
+    fn fetch(&mut self, lone: &mut Lone, acks: &[(i64, i64, i8)], records_max: i32) -> Got {
+        let request = self.request(acks, records_max);
         let response = Member::partition_data(&lone.request(self.on, 1, &request));
         assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
         got(&response)
     }
 
-    fn say(&mut self, lone: &mut Lone, first: i64, last: i64, what: i8) -> i16 {
+    fn acknowledge(&mut self, lone: &mut Lone, first: i64, last: i64, what: i8) -> i16 {
         let batch = acknowledge::AcknowledgementBatch {
             first_offset: first,
             last_offset: last,
@@ -343,9 +343,9 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
         "a batch is not cut"
     );
     assert_eq!(b.fetch(&mut lone, &[], 5), []);
-    assert_eq!(a.say(&mut lone, 0, 3, ACCEPT), 0);
-    assert_eq!(b.say(&mut lone, 4, 4, ACCEPT), 121, "it is not its");
-    assert_eq!(a.say(&mut lone, 4, 5, RELEASE), 0);
+    assert_eq!(a.acknowledge(&mut lone, 0, 3, ACCEPT), 0);
+    assert_eq!(b.acknowledge(&mut lone, 4, 4, ACCEPT), 121, "it is not its");
+    assert_eq!(a.acknowledge(&mut lone, 4, 5, RELEASE), 0);
     assert_eq!(b.fetch(&mut lone, &[], 5), [(4, 5, 2)]);
     lone.pass(16_000);
     assert_eq!(
@@ -403,7 +403,7 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     lone.pass(1000);
     let response = lone.response::<ShareFetchRequest>(b.on, sequence, 1);
     assert_eq!(got(&Member::partition_data(&response.unwrap())), [(0, 0, 2)]);
-    assert_eq!(b.say(&mut lone, 0, 0, ACCEPT), 0);
+    assert_eq!(b.acknowledge(&mut lone, 0, 0, ACCEPT), 0);
 }
 
 #[test]
@@ -436,13 +436,13 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
     };
     let on = lone.connect();
     let response = lone.request(on, 0, &request);
-    let told = &response.topics[0].partitions[0];
-    assert_eq!(told.error_code, 0);
-    for pile in &told.share_backlog {
+    let partition = &response.topics[0].partitions[0];
+    assert_eq!(partition.error_code, 0);
+    for pile in &partition.share_backlog {
         let made = if pile.records > 0 { MADE.0 } else { -1 };
         assert_eq!(pile.first_timestamp, made);
     }
-    let piles = told.share_backlog.iter();
+    let piles = partition.share_backlog.iter();
     piles
         .map(|pile| (pile.records, pile.first_offset))
         .collect()
@@ -460,7 +460,7 @@ fn the_backlog_is_reported_with_and_without_members() {
     let mut member = Member::of(&mut lone, "a", topic);
     assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 5, 1)]);
     for (offset, what) in [(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, REJECT)] {
-        assert_eq!(member.say(&mut lone, offset, offset, what), 0);
+        assert_eq!(member.acknowledge(&mut lone, offset, offset, what), 0);
     }
     let at_work = [(4, 6), (2, 4), (1, 2), (2, 1)];
     assert_eq!(backlog(&mut lone, "t"), at_work);
@@ -531,8 +531,8 @@ fn released_records_come_later_and_hold_up_no_others() {
     // A record whose header requests a longer delay than is allowed.
     produce_with(&mut lone, "t", 1, ("not-before", &i64::MAX.to_string()));
     produce_with(&mut lone, "t", 1, ("not-before", "soon"));
-    let says = [(0, 0, ACCEPT), (1, 1, RELEASE)];
-    assert_eq!(member.fetch(&mut lone, &says, 5), [(3, 3, 1)]);
+    let acks = [(0, 0, ACCEPT), (1, 1, RELEASE)];
+    assert_eq!(member.fetch(&mut lone, &acks, 5), [(3, 3, 1)]);
     assert_eq!(member.fetch(&mut lone, &[(3, 3, ACCEPT)], 5), []);
     lone.pass(4_000);
     assert_eq!(member.fetch(&mut lone, &[], 5), []);
@@ -551,8 +551,8 @@ fn without_a_persister_a_group_needs_no_stored_state() {
     assert_eq!(a.fetch(&mut lone, &[], 5), [], "it begins at the end");
     produce(&mut lone, "t", 3);
     assert_eq!(a.fetch(&mut lone, &[], 5), [(2, 4, 1)]);
-    assert_eq!(a.say(&mut lone, 2, 3, ACCEPT), 0);
-    assert_eq!(a.say(&mut lone, 4, 4, RELEASE), 0);
+    assert_eq!(a.acknowledge(&mut lone, 2, 3, ACCEPT), 0);
+    assert_eq!(a.acknowledge(&mut lone, 4, 4, RELEASE), 0);
     assert_eq!(a.fetch(&mut lone, &[], 5), [(4, 4, 2)]);
     let image = lone.parts.broker.view.image();
     assert!(image.topics.named("__share_group_state").is_none());

@@ -153,8 +153,8 @@ fn configure(lone: &mut Lone, key: &'static str, value: &'static str) -> i16 {
     response.responses[0].error_code
 }
 
-fn statuses(told: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
-    let all = told.status.iter().flatten();
+fn statuses(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
+    let all = response.status.iter().flatten();
     all.map(|status| status.status_code).collect()
 }
 
@@ -164,7 +164,7 @@ const FULL: i16 = 81;
 const INVALID_CONFIG: i16 = 40;
 
 #[test]
-fn members_are_told_what_the_keys_of_the_broker_and_of_the_group_say() {
+fn heartbeat_responses_reflect_broker_and_group_configs() {
     let (mut lone, _) = start(
         "group.streams.assignors=sticky
 group.streams.heartbeat.interval.ms=6000
@@ -177,8 +177,8 @@ group.streams.max.size=2
     );
     let first = beat(&mut lone, 0, "in");
     assert_eq!(first.error_code, 0, "{first:?}");
-    let told = [first.heartbeat_interval_ms, first.task_offset_interval_ms];
-    assert_eq!((told, first.acceptable_recovery_lag), ([6000, 20_000], 77));
+    let response = [first.heartbeat_interval_ms, first.task_offset_interval_ms];
+    assert_eq!((response, first.acceptable_recovery_lag), ([6000, 20_000], 77));
     assert!(statuses(&first).contains(&MISSING_TAGS), "{first:?}");
     let second = beat_of(&mut lone, "n", 0, "in");
     assert_eq!(beat_of(&mut lone, "o", 0, "in").error_code, FULL);
@@ -187,9 +187,9 @@ group.streams.max.size=2
     let (mut copies, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
     for _ in 0..4 {
         for (member, epoch) in ["m", "n"].into_iter().zip(&mut epochs) {
-            let told = beat_of(&mut lone, member, *epoch, "in");
-            *epoch = told.member_epoch;
-            let standby = told.standby_tasks.into_iter().flatten();
+            let response = beat_of(&mut lone, member, *epoch, "in");
+            *epoch = response.member_epoch;
+            let standby = response.standby_tasks.into_iter().flatten();
             copies += standby.map(|ids| ids.partitions.len()).sum::<usize>();
         }
         lone.pass(100);
@@ -206,13 +206,13 @@ group.streams.max.size=2
     ] {
         assert_eq!(configure(&mut lone, key, value), 0, "{key}");
     }
-    let told = beat(&mut lone, epochs[0], "in");
-    let numbers = [told.heartbeat_interval_ms, told.task_offset_interval_ms];
+    let response = beat(&mut lone, epochs[0], "in");
+    let numbers = [response.heartbeat_interval_ms, response.task_offset_interval_ms];
     assert_eq!(
-        (numbers, told.acceptable_recovery_lag),
+        (numbers, response.acceptable_recovery_lag),
         ([7000, 30_000], 78)
     );
-    assert!(!statuses(&told).contains(&MISSING_TAGS), "{told:?}");
+    assert!(!statuses(&response).contains(&MISSING_TAGS), "{response:?}");
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn a_silent_member_makes_room_after_the_session_timeout() {
 }
 
 #[test]
-fn assignments_wait_for_as_long_as_the_group_says() {
+fn assignments_are_delayed_as_the_group_configs_specify() {
     let (mut lone, _) = start("");
     for (key, value) in [
         ("streams.initial.rebalance.delay.ms", "4000"),

@@ -83,7 +83,7 @@ pub async fn serve(
         (Err(error), _) => debug!(%peer, %error, "connection lost"),
         (Ok(()), None) => debug!(%peer, "connection closed"),
         (Ok(()), Some(reason)) => {
-            task.say_refused(reason);
+            task.log_protocol_error(reason);
             drop(task);
             // Boxed, so that its buffer is not part of every connection's task.
             Box::pin(close_gracefully(stream)).await;
@@ -226,7 +226,7 @@ impl Task {
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
-    fn say_refused(&self, reason: &Refused) {
+    fn log_protocol_error(&self, reason: &Refused) {
         let (peer, listener) = (self.peer.address, self.peer.end.listener);
         if self.peer.end.session.is_refused() {
             // The failed login is logged already.
@@ -381,9 +381,9 @@ impl Task {
         let (traffic, counts) = (&self.peer.traffic, &self.edge.broker.view.counts);
         traffic.responses.add(1);
         traffic.bytes_out.add(frame.wire_length() as u64);
-        if let Some((api, told)) = &frame.response_errors {
+        if let Some((api, error_counts)) = &frame.response_errors {
             let id = self.peer.end.connection.0;
-            counts.requests.record_response(*api, told, id);
+            counts.requests.record_response(*api, error_counts, id);
         }
         let before = self.connection.first_unsent();
         self.times.taken(before, frame.mutes, &self.edge.clock);

@@ -210,13 +210,13 @@ mod tests {
         while !shared.is_idle() {
             shared.step(&clock, &mut Outbox::default());
         }
-        let mut told = std::mem::take(&mut shared.lock().mailbox.0);
+        let mut stepped = std::mem::take(&mut shared.lock().mailbox.0);
         for first in [101, 103] {
-            let of_one = told.iter().filter(|n| *n % 4 == first % 4);
+            let of_one = stepped.iter().filter(|n| *n % 4 == first % 4);
             assert!(of_one.is_sorted(), "each one's events stay in order");
         }
-        told.sort_unstable();
-        assert!((0..2 * EACH).map(|n| 2 * n + 101).eq(told));
+        stepped.sort_unstable();
+        assert!((0..2 * EACH).map(|n| 2 * n + 101).eq(stepped));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub fn advertised(config: &NodeConfig) -> String {
     if brokers
         .iter()
         .chain(&controllers)
-        .any(|told| told.host.is_empty())
+        .any(|endpoint| endpoint.host.is_empty())
     {
         full_name()
     } else {

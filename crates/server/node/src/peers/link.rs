@@ -85,7 +85,7 @@ impl Task {
                 transferred = self.socket.transfer(&mut self.link, self.clock) => if let Err(error) = transferred {
                     self.on_error(&error);
                 },
-                step = told(&mut self.login) => {
+                step = login_result(&mut self.login) => {
                     self.login = None;
                     self.link.go_on(step, self.clock.now().mono);
                 }
@@ -108,7 +108,7 @@ impl Task {
                     if result.is_ok() {
                         self.home.count(self.target.2, LinkEvent::Response);
                     }
-                    self.home.on_response(by.told(result));
+                    self.home.on_response(by.into_response(result));
                 }
                 Action::Close(Closed::Unused) => return false,
                 Action::Close(reason) => {
@@ -140,8 +140,8 @@ impl Task {
     }
 
     fn log_in(&mut self, work: LoginWork) {
-        let (done, told) = oneshot::channel();
-        self.login = Some(told);
+        let (done, receiver) = oneshot::channel();
+        self.login = Some(receiver);
         // If the thread cannot be started, the receiver gets an error.
         let _ = try_spawn("login", move || drop(done.send(work.carry_out())));
     }
@@ -185,11 +185,11 @@ impl Task {
 }
 
 /// Waits for the result of a blocking login step. Cancel-safe.
-async fn told(
+async fn login_result(
     login: &mut Option<oneshot::Receiver<Result<LoginStep, String>>>,
 ) -> Result<LoginStep, String> {
     match login {
-        Some(told) => told
+        Some(receiver) => receiver
             .await
             .unwrap_or_else(|_| Err("cannot start a thread for authentication".into())),
         None => std::future::pending().await,

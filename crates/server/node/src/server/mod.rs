@@ -292,11 +292,11 @@ impl Node {
         ready: impl FnOnce(&Ready) + Send + 'static,
         stop: Option<tokio::sync::oneshot::Receiver<()>>,
     ) -> Result<bool, ServerError> {
-        let mut told = stop_told(stop)?;
+        let mut stop_requested = stop_signal(stop)?;
         let mut ready = Some(ready);
         loop {
             tokio::select! {
-                reason = &mut told => {
+                reason = &mut stop_requested => {
                     info!("stopping: {reason}");
                     return Ok(self.leave().await);
                 }
@@ -319,7 +319,7 @@ impl Node {
         Ready {
             addresses: addresses
                 .map(|l| {
-                    if l.tells_arrival {
+                    if l.advertises_local_address {
                         ("localhost".to_owned(), l.bind_port)
                     } else {
                         (l.advertised_host.clone(), l.advertised_port)
@@ -342,7 +342,7 @@ impl Node {
         if !self.controlled_shutdown {
             return false;
         }
-        let _told = Stopping::begin(
+        let _progress = Stopping::begin(
             "the controller to move this broker's partition leaderships to other brokers",
         );
         self.edge.post(LifecycleEvent::Stop.into());
@@ -381,16 +381,16 @@ impl Node {
 type StopSignal = std::pin::Pin<Box<dyn Future<Output = &'static str> + Send>>;
 
 /// Completes when the node is to stop.
-fn stop_told(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<StopSignal, ServerError> {
+fn stop_signal(stop: Option<tokio::sync::oneshot::Receiver<()>>) -> Result<StopSignal, ServerError> {
     if let Some(stop) = stop {
         return Ok(Box::pin(async move {
             let _ = stop.await;
             "told so"
         }));
     }
-    let unheard = |error| ServerError(format!("failed to install signal handlers: {error}"));
-    let mut term = signal(SignalKind::terminate()).map_err(unheard)?;
-    let mut int = signal(SignalKind::interrupt()).map_err(unheard)?;
+    let signal_error = |error| ServerError(format!("failed to install signal handlers: {error}"));
+    let mut term = signal(SignalKind::terminate()).map_err(signal_error)?;
+    let mut int = signal(SignalKind::interrupt()).map_err(signal_error)?;
     Ok(Box::pin(async move {
         tokio::select! {
             _ = term.recv() => "SIGTERM",

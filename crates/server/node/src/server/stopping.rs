@@ -16,7 +16,7 @@ impl Stopping {
     /// `first` describes the first stage.
     pub fn begin(first: &'static str) -> Stopping {
         let (sender, stages) = channel();
-        let tell = move || {
+        let log_progress = move || {
             let mut stage = first;
             loop {
                 match stages.recv_timeout(LOG_EVERY) {
@@ -27,8 +27,8 @@ impl Stopping {
             }
         };
         // If the thread cannot be started, nothing is logged.
-        let told = thread::try_spawn("stopping", tell);
-        Stopping(told.is_ok().then_some(sender))
+        let spawned = thread::try_spawn("stopping", log_progress);
+        Stopping(spawned.is_ok().then_some(sender))
     }
 
     pub fn wait_for(&self, stage: &'static str) {

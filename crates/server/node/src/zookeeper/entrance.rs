@@ -33,11 +33,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 fn end_on_signals() -> std::io::Result<Sender<()>> {
     let (sender, dropped) = channel();
     let listen = async move {
-        let heard = (
+        let signals = (
             signal(SignalKind::terminate()),
             signal(SignalKind::interrupt()),
         );
-        let (Ok(mut term), Ok(mut int)) = heard else {
+        let (Ok(mut term), Ok(mut int)) = signals else {
             return;
         };
         tokio::select! {
@@ -109,18 +109,18 @@ impl Entrance {
         let connected = self.client.connect(NEWS_MAX, 1);
         self.home.host = self.own_host();
         let member = self.home.member()?.expect("it was one before");
-        let heard = connected.and_then(|()| {
+        let registered = connected.and_then(|()| {
             let made = self.client.make_chroot();
             let made = made.map_err(MembershipError::from);
-            let heard =
+            let registered =
                 made.and_then(|()| member.appear(&mut self.client, self.clock.now().wall.0));
-            match heard {
+            match registered {
                 Err(MembershipError::Refused(reason)) => Ok(Err(self.at_zookeeper(&reason))),
                 Err(other) => Err(self.at_zookeeper(&other)),
                 Ok(controllers) => Ok(Ok(controllers)),
             }
         });
-        let controllers = heard.unwrap_or_else(|reason| {
+        let controllers = registered.unwrap_or_else(|reason| {
             warn!("cannot reach ZooKeeper: {reason}. The node starts from the metadata on its disk");
             Ok(Addresses::new())
         })?;
@@ -142,7 +142,7 @@ impl Entrance {
         })?;
         self.home.host = self.own_host();
         let begun = self.clock.now().mono;
-        let mut said = String::new();
+        let mut last_logged = String::new();
         loop {
             let reason = match self.try_to_come_in(begun) {
                 Ok(entered) => {
@@ -156,9 +156,9 @@ impl Entrance {
             if self.clock.now().mono.since(begun) > CLUSTER_MAX {
                 return Err(reason);
             }
-            if said != reason {
+            if last_logged != reason {
                 info!("waiting: {reason}");
-                said = reason;
+                last_logged = reason;
             }
             std::thread::sleep(PAUSE);
         }

@@ -86,7 +86,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
     client.time_limit = TIMEOUT;
     let mut register = Register::new(Box::new(ThisNode(edge.broker.clone())), member);
     let work = move || {
-        let mut is_heard = true;
+        let mut is_reachable = true;
         loop {
             let visit = register.visit(&mut client, edge.clock.now());
             if let Err(MembershipError::Refused(reason)) = &visit {
@@ -94,7 +94,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
                 edge.post(Post::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
-            say(&client, &visit, &mut is_heard);
+            log_reachability(&client, &visit, &mut is_reachable);
             let pause = match visit {
                 Ok(NextSync::AtOnce) => Duration::ZERO,
                 Ok(NextSync::Soon) => SOON,
@@ -105,7 +105,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
                 _ => break,
             }
         }
-        if is_heard {
+        if is_reachable {
             // A failure is harmless, because a later node detects the state itself.
             let _ = register.leave(&mut client);
         }
@@ -117,9 +117,9 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
 }
 
 /// Logs once when ZooKeeper becomes unreachable, and once when it recovers.
-fn say(client: &Client, visit: &Result<NextSync, MembershipError>, is_heard: &mut bool) {
+fn log_reachability(client: &Client, visit: &Result<NextSync, MembershipError>, is_reachable: &mut bool) {
     let address = client.address();
-    match (visit, *is_heard) {
+    match (visit, *is_reachable) {
         (Err(reason), true) => {
             warn!(
                 "ZooKeeper at {address}: {reason}. The node keeps running, but new nodes cannot join"
@@ -128,5 +128,5 @@ fn say(client: &Client, visit: &Result<NextSync, MembershipError>, is_heard: &mu
         (Ok(_), false) => info!("ZooKeeper at {address} is reachable again"),
         _ => {}
     }
-    *is_heard = visit.is_ok();
+    *is_reachable = visit.is_ok();
 }

@@ -9,7 +9,7 @@ use milena_metadata::Image;
 use milena_node_dirs::format::{FormatRequest, Formatted};
 use milena_zk_migration::{
     MembershipError, MigratedMetadata, MigrationPreview, OldCluster, Options, ZooKeeperStart,
-    cluster_id, format_by_hand, look, note_returned, running, tell_last,
+    cluster_id, format_by_hand, look, note_returned, running, write_final_metadata,
 };
 
 use super::PAUSE;
@@ -99,28 +99,28 @@ impl OldCluster for InZooKeeper {
         Ok(formatted)
     }
 
-    fn tell_last(
+    fn write_final_metadata(
         &mut self,
         request: &FormatRequest,
         image: Option<&Image>,
-        say: &dyn Fn(&str),
+        report: &dyn Fn(&str),
     ) -> Result<(), String> {
         let id = cluster_id(&mut self.client, &*self.disk, request);
         let id = id.map_err(|reason| self.at_zookeeper(&reason))?;
         let begun = self.clock.now().mono;
-        let mut is_said = false;
+        let mut is_reported = false;
         loop {
-            let told = tell_last(&mut self.client, &id, image);
+            let result = write_final_metadata(&mut self.client, &id, image);
             let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
-            match told {
+            match result {
                 Err(MembershipError::Waits(reason)) if !is_over => {
-                    if !std::mem::replace(&mut is_said, true) {
-                        say(&reason);
+                    if !std::mem::replace(&mut is_reported, true) {
+                        report(&reason);
                     }
                     std::thread::sleep(PAUSE);
                     self.client.look();
                 }
-                told => return told.map_err(|reason| self.at_zookeeper(&reason)),
+                result => return result.map_err(|reason| self.at_zookeeper(&reason)),
             }
         }
     }

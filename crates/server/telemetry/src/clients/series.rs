@@ -169,10 +169,10 @@ impl OfClient {
             label(names::VERSION, client.software_version.to_owned()),
             label(names::ADDRESS, client.address.to_canonical().to_string()),
         ];
-        let told = labels(&data.resource, SERIES_BYTES_MAX).unwrap_or_default();
+        let resource_labels = labels(&data.resource, SERIES_BYTES_MAX).unwrap_or_default();
         OfClient {
             own: own.into(),
-            info: info.into_iter().chain(told).collect(),
+            info: info.into_iter().chain(resource_labels).collect(),
             families: BTreeSet::new(),
             count: 0,
             silent_at: Instant::ZERO,

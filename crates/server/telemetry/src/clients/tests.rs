@@ -109,17 +109,17 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
     let early = Err(ErrorCode::ThrottlingQuotaExceeded);
     assert_eq!(metrics.interest(id, &client, at(999)).map(drop), early);
 
-    let told = |push: &Push<'_>, ms| metrics.push(push, &client, at(ms)).map(drop);
+    let send = |push: &Push<'_>, ms| metrics.push(push, &client, at(ms)).map(drop);
     let push = push(&interest, &[]);
-    assert_eq!(told(&push, 500), Ok(()), "the first one may come early");
-    assert_eq!(told(&push, 1499), early);
-    assert_eq!(told(&push, 1500), Ok(()));
+    assert_eq!(send(&push, 500), Ok(()), "the first one may come early");
+    assert_eq!(send(&push, 1499), early);
+    assert_eq!(send(&push, 1500), Ok(()));
 
     let unknown = Push {
         subscription: push.subscription ^ 1,
         ..push
     };
-    assert_eq!(told(&unknown, 2500), Err(ErrorCode::UnknownSubscriptionId));
+    assert_eq!(send(&unknown, 2500), Err(ErrorCode::UnknownSubscriptionId));
     assert_eq!(
         metrics.interest(id, &client, at(2501)),
         Ok(interest),
@@ -130,7 +130,7 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
         ..push
     };
     assert_eq!(
-        told(&unsupported, 3600),
+        send(&unsupported, 3600),
         Err(ErrorCode::UnsupportedCompressionType)
     );
     let long = vec![0; BYTES_MAX + 1];
@@ -138,27 +138,27 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
         metrics: &long,
         ..push
     };
-    assert_eq!(told(&long, 4600), Err(ErrorCode::TelemetryTooLarge));
+    assert_eq!(send(&long, 4600), Err(ErrorCode::TelemetryTooLarge));
     let damaged = Push {
         metrics: b"metrics",
         ..push
     };
-    assert_eq!(told(&damaged, 5600), Err(ErrorCode::InvalidRecord));
+    assert_eq!(send(&damaged, 5600), Err(ErrorCode::InvalidRecord));
     let nobody = Push {
         instance: Uuid::ZERO,
         ..push
     };
-    assert_eq!(told(&nobody, 6600), Err(ErrorCode::InvalidRequest));
+    assert_eq!(send(&nobody, 6600), Err(ErrorCode::InvalidRequest));
 
     let last = Push {
         is_last: true,
         ..push
     };
-    assert_eq!(told(&last, 5601), Ok(()), "the last one may come early");
-    assert_eq!(told(&push, 9000), Err(ErrorCode::InvalidRequest));
+    assert_eq!(send(&last, 5601), Ok(()), "the last one may come early");
+    assert_eq!(send(&push, 9000), Err(ErrorCode::InvalidRequest));
     metrics.hung_up(1);
     assert_eq!(
-        told(&push, 9001),
+        send(&push, 9001),
         Ok(()),
         "a connection later it is a new client"
     );
@@ -243,15 +243,15 @@ fn a_client_has_500_series_and_a_node_50_000() {
     for connection in 0..101 {
         let client = client(connection);
         let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
-        let told = |ms| {
+        let send = |ms| {
             metrics
                 .push(&push(&interest, &payload), &client, at(ms))
                 .unwrap()
                 .refused
         };
-        assert_eq!(told(1), if connection < 100 { 100 } else { 600 });
+        assert_eq!(send(1), if connection < 100 { 100 } else { 600 });
         if connection < 100 {
-            assert_eq!(told(1001), 0, "it is logged once");
+            assert_eq!(send(1001), 0, "it is logged once");
         }
     }
     let shown = page(&metrics, at(1002));

@@ -123,7 +123,7 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
             let Some(value) = number(point)? else {
                 continue;
             };
-            data.add((name, ""), (kind, told(value, is_delta)), point, SUM.1)?;
+            data.add((name, ""), (kind, to_number(value, is_delta)), point, SUM.1)?;
         }
     }
     for (field, attributes) in SPREAD {
@@ -135,7 +135,7 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
                 let count = last(point, 4)?.map_or(Ok(0), Value::fixed64)? as f64;
                 let sum = last(point, 5)?.map_or(Ok(0.0), Value::double)?;
                 for (suffix, value) in [("_count", count), ("_sum", sum)] {
-                    let value = (Kind::Counter, told(value, is_delta));
+                    let value = (Kind::Counter, to_number(value, is_delta));
                     data.add((name, suffix), value, point, attributes)?;
                 }
             }
@@ -150,7 +150,7 @@ fn is_delta(message: &[u8]) -> Result<bool, Malformed> {
     Ok(last(message, 2)?.map_or(Ok(0), Value::varint)? == 1)
 }
 
-fn told(value: f64, is_delta: bool) -> Number {
+fn to_number(value: f64, is_delta: bool) -> Number {
     if is_delta {
         Number::Grew(value)
     } else {

@@ -22,9 +22,9 @@ fn send(server: &Server, text: &str) -> TcpStream {
 
 /// Sends a request and returns the response, up to the first I/O error.
 fn round_trip(server: &Server, text: &str) -> String {
-    let mut said = Vec::new();
-    let _ = send(server, text).read_to_end(&mut said);
-    String::from_utf8(said).unwrap()
+    let mut response = Vec::new();
+    let _ = send(server, text).read_to_end(&mut response);
+    String::from_utf8(response).unwrap()
 }
 
 fn get(host: &str) -> String {
@@ -35,8 +35,8 @@ fn echo(mut request: Request) -> ResponseFuture {
     Box::pin(async move {
         match request.body(10).await {
             Ok(body) => {
-                let said = format!("{} {:?} {body:?}", request.path(), request.query().get("b"));
-                Response::text(200, said)
+                let text = format!("{} {:?} {body:?}", request.path(), request.query().get("b"));
+                Response::text(200, text)
             }
             Err(refused) => refused,
         }
@@ -51,12 +51,12 @@ fn only_known_hosts_are_served() {
     };
     let server = start(options, echo);
     for host in ["localhost:1", "kafka.example", "127.0.0.1:9080"] {
-        let said = round_trip(&server, &get(host));
+        let response = round_trip(&server, &get(host));
         assert!(
-            said.starts_with("HTTP/1.1 200 ") && said.ends_with("/a Some(\"< c\") b\"\"\n"),
-            "{said}"
+            response.starts_with("HTTP/1.1 200 ") && response.ends_with("/a Some(\"< c\") b\"\"\n"),
+            "{response}"
         );
-        assert!(said.contains("x-content-type-options: nosniff"), "{said}");
+        assert!(response.contains("x-content-type-options: nosniff"), "{response}");
     }
     assert!(round_trip(&server, &get("evil.example:9080")).starts_with("HTTP/1.1 421 "));
     let absolute =
@@ -164,16 +164,16 @@ impl Drop for DropSignal {
 fn endless() -> (Server, Receiver<()>) {
     let (sender, ended) = channel();
     let server = start(Options::named("test"), move |request| {
-        let told = DropSignal(sender.clone());
+        let signal = DropSignal(sender.clone());
         let body = match request.path() {
             "/thread" => Body::written(move |out| {
-                let _told = told;
+                let _signal = signal;
                 loop {
                     out.write_all(&[b'x'; 1000])?;
                 }
             }),
             _ => Body::made(|pieces| async move {
-                let _told = told;
+                let _signal = signal;
                 pieces.send("begun").await?;
                 std::future::pending().await
             }),
@@ -235,9 +235,9 @@ fn tls_is_served_and_plain_requests_are_sent_to_it() {
     let session = ClientConnection::new(client.config(), name).unwrap();
     let mut stream = StreamOwned::new(session, TcpStream::connect(server.address()).unwrap());
     stream.write_all(get("localhost").as_bytes()).unwrap();
-    let mut said = String::new();
-    let _ = stream.read_to_string(&mut said);
-    assert!(said.ends_with("tls: true\n"), "{said}");
+    let mut response = String::new();
+    let _ = stream.read_to_string(&mut response);
+    assert!(response.ends_with("tls: true\n"), "{response}");
 
     let plain = round_trip(&server, &get("localhost:9080"));
     assert!(plain.starts_with("HTTP/1.1 308 "), "{plain}");

@@ -356,7 +356,7 @@ impl Segment {
         let start = self.keep_indexes_below(from, scanned)?;
         let mut scan = Scan::large(Arc::clone(&file), start.position, scanned);
         let (mut next, mut end, mut indexed_at) = (start.next, start.position, start.indexed_at);
-        let mut said_at = start.position;
+        let mut logged_at = start.position;
         while let Step::Batch(batch) = scan.step()? {
             let in_order =
                 batch.base_offset >= next || batch.magic < 2 && batch.last_offset >= next;
@@ -387,8 +387,8 @@ impl Segment {
             }
             next = batch.last_offset + 1;
             end = batch.end();
-            if end - said_at >= PROGRESS_BYTES {
-                said_at = end;
+            if end - logged_at >= PROGRESS_BYTES {
+                logged_at = end;
                 let (at, of) = (end >> 20, length >> 20);
                 info!(log = %self.path(FileKind::Log).display(), "checked {at} of {of} MiB");
             }

@@ -326,8 +326,8 @@ fn timestamps_in_the_future_do_not_stop_retention() {
     set.expect("the file has another time");
     let retain = |log: &mut Log, ms| log.retention(at(ms), Offset(1)).expect("retention runs");
     let kept = retain(&mut log, 1_000_100);
-    let told = kept.from_future;
-    assert_eq!((kept.segments, told), (0, Some(Timestamp(future))));
+    let reported = kept.from_future;
+    assert_eq!((kept.segments, reported), (0, Some(Timestamp(future))));
     assert_eq!(retain(&mut log, 1_000_100).from_future, None, "told once");
     let done = retain(&mut log, 1_000_101);
     assert_eq!(done.segments, 1, "the file's time counts");

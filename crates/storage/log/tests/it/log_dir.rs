@@ -29,7 +29,7 @@ fn load(disk: &Arc<dyn Disk>) -> LogDir {
 }
 
 /// The offsets of a topic's partition in all checkpoints.
-fn said(dir: &LogDir, topic: &str) -> [Offset; 4] {
+fn checkpointed_offsets(dir: &LogDir, topic: &str) -> [Offset; 4] {
     let name = partition(topic);
     let hints = dir.hints(&name);
     let or_none = |offset: Option<Offset>| offset.unwrap_or(Offset::ZERO);
@@ -78,10 +78,10 @@ const FIVE: [Offset; 4] = [Offset(5); 4];
 fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
     let disk = filled(&["old", "kept"], &["old", "kept"]);
     let dir = load(&disk);
-    assert_eq!(said(&dir, "old"), FIVE);
+    assert_eq!(checkpointed_offsets(&dir, "old"), FIVE);
     dir.rename(&partition("old"), DirectoryKind::Deleted, Uuid::ONE)
         .unwrap();
-    assert_eq!(said(&dir, "old"), NOTHING);
+    assert_eq!(checkpointed_offsets(&dir, "old"), NOTHING);
     // If the process is killed from now on, no checkpoint has a line for the new log.
     dir.remove_stale_lines(&partition("old")).unwrap();
     assert_eq!(named_in(&disk, "old"), [""; 0]);
@@ -90,14 +90,14 @@ fn checkpoints_of_a_deleted_topic_do_not_count_for_a_new_one_with_its_name() {
         .unwrap();
     drop(dir);
     let dir = load(&disk);
-    assert_eq!((said(&dir, "old"), said(&dir, "kept")), (NOTHING, FIVE));
+    assert_eq!((checkpointed_offsets(&dir, "old"), checkpointed_offsets(&dir, "kept")), (NOTHING, FIVE));
 }
 
 #[test]
 fn a_checkpoint_line_without_a_directory_applies_to_no_log() {
     let disk = filled(&["kept"], &["old", "kept"]);
     let dir = load(&disk);
-    assert_eq!((said(&dir, "old"), said(&dir, "kept")), (NOTHING, FIVE));
+    assert_eq!((checkpointed_offsets(&dir, "old"), checkpointed_offsets(&dir, "kept")), (NOTHING, FIVE));
     dir.remove_stale_lines(&partition("old")).unwrap();
     assert_eq!(named_in(&disk, "old"), [""; 0]);
 }
@@ -114,7 +114,7 @@ fn checkpoints_keep_the_lines_of_logs_that_are_not_open_yet() {
         .unwrap();
     drop(dir);
     let dir = load(&disk);
-    assert_eq!(said(&dir, "late"), FIVE);
-    let [recovery_point, log_start, ..] = said(&dir, "open");
+    assert_eq!(checkpointed_offsets(&dir, "late"), FIVE);
+    let [recovery_point, log_start, ..] = checkpointed_offsets(&dir, "open");
     assert_eq!((recovery_point, log_start), (Offset(7), Offset::ZERO));
 }

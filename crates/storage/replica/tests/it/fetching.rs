@@ -63,7 +63,7 @@ impl Machine {
                 self.fetcher.fetched(RequestOutcome::Refused(code), now);
             }
             "lost" => self.fetcher.fetched(RequestOutcome::Lost, now),
-            "told" => return self.told(&command, now),
+            "told" => return self.partition_result(&command, now),
             "done" => self.settled(
                 &command,
                 ActionOutcome::Done {
@@ -127,9 +127,9 @@ impl Machine {
         }
     }
 
-    fn told(&mut self, command: &Command, now: Instant) -> String {
+    fn partition_result(&mut self, command: &Command, now: Instant) -> String {
         let diverges: Option<i32> = command.find("diverges");
-        let told = PartitionResult {
+        let response = PartitionResult {
             error: ErrorCode::from_code(command.find("error").unwrap_or(0)).unwrap(),
             divergence: diverges.map(|epoch| Divergence {
                 epoch: Epoch(epoch),
@@ -138,7 +138,7 @@ impl Machine {
         };
         match self
             .fetcher
-            .on_partition_result(id(command.word(0)), told, now)
+            .on_partition_result(id(command.word(0)), response, now)
         {
             FollowerAction::Nothing => String::new(),
             FollowerAction::Append {

@@ -100,7 +100,7 @@ impl Machine {
 
     fn act(&mut self, command: &Command) -> String {
         match command.name() {
-            "lead" => said("high_watermark_moved", self.lead(command)),
+            "lead" => flag("high_watermark_moved", self.lead(command)),
             "follow" => self.follow(command),
             "offline" => {
                 self.partition.go_offline();
@@ -110,7 +110,7 @@ impl Machine {
                 self.mono += command.millis(&command.word::<String>(0));
                 String::new()
             }
-            "min_insync" => said(
+            "min_insync" => flag(
                 "high_watermark_moved",
                 self.partition.set_min_insync(command.word(0)),
             ),
@@ -133,7 +133,7 @@ impl Machine {
             "wait" => self.wait(),
             "answer" => self.isr_result(command),
             "replicate" => self.replicate(command),
-            "told" => self.told(command),
+            "told" => self.truncate_to_divergence(command),
             "truncate" => self.truncate(command),
             "restart" => {
                 let position = self.position(command, "epoch");
@@ -238,7 +238,7 @@ impl Machine {
             broker_epoch: command.find("broker_epoch").unwrap_or(-1),
         };
         match self.partition.on_fetch(&note, self.now()) {
-            Ok(noted) => said("high_watermark_moved", noted.high_watermark_moved),
+            Ok(noted) => flag("high_watermark_moved", noted.high_watermark_moved),
             Err(code) => code.to_string(),
         }
     }
@@ -273,7 +273,7 @@ impl Machine {
         let text = span.map_or("for nobody".into(), |span| {
             format!("{}ms", span.as_millis())
         });
-        text + &said(" high_watermark_moved", waits.high_watermark_moved)
+        text + &flag(" high_watermark_moved", waits.high_watermark_moved)
     }
 
     fn isr_result(&mut self, command: &Command) -> String {
@@ -287,7 +287,7 @@ impl Machine {
             },
         };
         let (moved, again) = self.partition.on_isr_result(&proposal, &result);
-        said("high_watermark_moved", moved) + &said(" send_again", again)
+        flag("high_watermark_moved", moved) + &flag(" send_again", again)
     }
 
     fn replicate(&mut self, command: &Command) -> String {
@@ -311,22 +311,22 @@ impl Machine {
             self.now(),
         );
         match done {
-            Ok(done) => said("high_watermark_moved", done.high_watermark_moved),
+            Ok(done) => flag("high_watermark_moved", done.high_watermark_moved),
             Err(refused) => code_of(refused),
         }
     }
 
-    fn told(&mut self, command: &Command) -> String {
-        let told = Divergence {
+    fn truncate_to_divergence(&mut self, command: &Command) -> String {
+        let divergence = Divergence {
             epoch: Epoch(command.get("epoch")),
             end_offset: Offset(command.get("end")),
         };
         let position = self.position(command, "under");
         match self
             .partition
-            .truncate_to_divergence(position, told, self.now())
+            .truncate_to_divergence(position, divergence, self.now())
         {
-            Ok(done) => said(&format!("end={} complete", done.log_end), done.complete),
+            Ok(done) => flag(&format!("end={} complete", done.log_end), done.complete),
             Err(refused) => code_of(refused),
         }
     }
@@ -366,8 +366,8 @@ impl Machine {
             Ok(result) => result,
             Err(refused) => return read_code(refused),
         };
-        if let Some(told) = result.divergence {
-            return format!("diverges epoch={} end={}", told.epoch, told.end_offset);
+        if let Some(divergence) = result.divergence {
+            return format!("diverges epoch={} end={}", divergence.epoch, divergence.end_offset);
         }
         let mut out = match &result.slice {
             None => String::from("nothing"),
@@ -427,7 +427,7 @@ impl Machine {
     }
 }
 
-fn said(what: &str, so: bool) -> String {
+fn flag(what: &str, so: bool) -> String {
     if so { what.to_string() } else { String::new() }
 }
 

@@ -534,11 +534,11 @@ fn take_fetch(
     result: Result<(ReadResult, Vec<u8>), ErrorCode>,
     now: Now,
 ) -> u32 {
-    let told = PartitionResult {
+    let response = PartitionResult {
         error: result.as_ref().err().copied().unwrap_or(ErrorCode::None),
         divergence: result.as_ref().ok().and_then(|(a, _)| a.divergence),
     };
-    let (epoch, done, cut) = match fetcher.on_partition_result(id(), told, now.mono) {
+    let (epoch, done, cut) = match fetcher.on_partition_result(id(), response, now.mono) {
         FollowerAction::Nothing => return 0,
         FollowerAction::Truncate {
             position,

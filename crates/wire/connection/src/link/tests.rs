@@ -59,7 +59,7 @@ impl Talk {
         let header = talk.next_header();
         assert_eq!(header.request_api_key, ApiKey::ApiVersions.code());
         talk.respond(&header, &versions(apis), at(0));
-        assert_eq!(talk.says(at(0)), ["opened"]);
+        assert_eq!(talk.poll_actions(at(0)), ["opened"]);
         talk
     }
 
@@ -81,15 +81,15 @@ impl Talk {
     }
 
     /// All pending actions of the link, as text.
-    fn says(&mut self, now: Instant) -> Vec<String> {
-        let mut said = Vec::new();
+    fn poll_actions(&mut self, now: Instant) -> Vec<String> {
+        let mut events = Vec::new();
         while let Some(next) = self.0.poll(now) {
-            said.push(self.say(next, now));
+            events.push(self.describe(next, now));
         }
-        said
+        events
     }
 
-    fn say(&mut self, next: Action<u32>, now: Instant) -> String {
+    fn describe(&mut self, next: Action<u32>, now: Instant) -> String {
         match next {
             Action::Connect => "connect".to_owned(),
             Action::Opened(_) => "opened".to_owned(),
@@ -118,9 +118,9 @@ fn frame<M: Message>(to: &RequestHeader, body: &M) -> Vec<u8> {
 #[test]
 fn a_call_connects_negotiates_versions_and_gets_its_response() {
     let mut talk = Talk(Link::new(options(), None));
-    assert_eq!(talk.says(at(0)), [""; 0]);
+    assert_eq!(talk.poll_actions(at(0)), [""; 0]);
     talk.0.call(heartbeat(1, at(30)), at(0));
-    assert_eq!(talk.says(at(0)), ["connect"]);
+    assert_eq!(talk.poll_actions(at(0)), ["connect"]);
     talk.0.connected(at(0));
     let header = talk.next_header();
     assert!(talk.request().is_none(), "no call before the versions");
@@ -128,7 +128,7 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
     let header = talk.next_header();
     assert_eq!(header.request_api_version, 3, "the highest common version");
     talk.respond(&header, &HeartbeatResponse::default(), at(0));
-    assert_eq!(talk.says(at(0)), ["opened", "1 answered"]);
+    assert_eq!(talk.poll_actions(at(0)), ["opened", "1 answered"]);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
     let header = talk.next_header();
     assert_eq!(header.request_api_version, 2);
     talk.respond(&header, &versions(&[(ApiKey::Heartbeat, 1)]), at(0));
-    assert_eq!(talk.says(at(0)), ["opened"]);
+    assert_eq!(talk.poll_actions(at(0)), ["opened"]);
 }
 
 #[test]
@@ -161,12 +161,12 @@ fn an_out_of_order_response_closes_the_connection() {
     talk.0.call(heartbeat(2, at(30)), at(0));
     let (_first, second) = (talk.next_header(), talk.next_header());
     talk.respond(&second, &HeartbeatResponse::default(), at(1));
-    let said = [
+    let events = [
         "close: it sent correlation id 2, but 1 was expected",
         "1 Unreachable",
         "2 Unreachable",
     ];
-    assert_eq!(talk.says(at(1)), said);
+    assert_eq!(talk.poll_actions(at(1)), events);
 }
 
 #[test]
@@ -175,13 +175,13 @@ fn a_request_timeout_closes_the_connection() {
     talk.0.call(heartbeat(1, at(5)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
     assert_eq!(talk.0.deadline(), at(5));
-    assert_eq!(talk.says(at(4)), [""; 0]);
-    let said = [
+    assert_eq!(talk.poll_actions(at(4)), [""; 0]);
+    let events = [
         "close: it did not respond in time",
         "1 TimedOut",
         "2 Unreachable",
     ];
-    assert_eq!(talk.says(at(5)), said);
+    assert_eq!(talk.poll_actions(at(5)), events);
 }
 
 #[test]
@@ -189,8 +189,8 @@ fn an_unsent_call_times_out_without_closing_the_connection() {
     let mut talk = Talk(Link::new(options(), None));
     talk.0.call(heartbeat(1, at(7)), at(5));
     talk.0.call(heartbeat(2, at(9)), at(5));
-    assert_eq!(talk.says(at(6)), ["connect"]);
-    assert_eq!(talk.says(at(7)), ["1 TimedOut"]);
+    assert_eq!(talk.poll_actions(at(6)), ["connect"]);
+    assert_eq!(talk.poll_actions(at(7)), ["1 TimedOut"]);
     assert_eq!(talk.0.deadline(), at(9));
 }
 
@@ -200,11 +200,11 @@ fn a_full_queue_rejects_calls() {
     for number in 1..=4 {
         talk.0.call(heartbeat(number, at(30)), at(0));
     }
-    assert_eq!(talk.says(at(0)), ["4 Overloaded"]);
+    assert_eq!(talk.poll_actions(at(0)), ["4 Overloaded"]);
     let header = talk.next_header();
     talk.respond(&header, &HeartbeatResponse::default(), at(0));
     talk.0.call(heartbeat(5, at(30)), at(0));
-    assert_eq!(talk.says(at(0)), ["1 answered"]);
+    assert_eq!(talk.poll_actions(at(0)), ["1 answered"]);
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_produce_without_a_response_can_be_between_two_calls() {
     for header in [&header[0], &header[2]] {
         talk.respond(header, &HeartbeatResponse::default(), at(0));
     }
-    assert_eq!(talk.says(at(0)), ["1 answered", "2 answered"]);
+    assert_eq!(talk.poll_actions(at(0)), ["1 answered", "2 answered"]);
 }
 
 #[test]
@@ -229,20 +229,20 @@ fn frames_may_arrive_in_any_fragments() {
     talk.0.call(heartbeat(2, at(30)), at(0));
     let header = [talk.next_header(), talk.next_header()];
     let bytes = header.map(|header| frame(&header, &HeartbeatResponse::default()));
-    let mut said = Vec::new();
+    let mut events = Vec::new();
     for byte in bytes.concat() {
         talk.0.buffer().extend_from_slice(&[byte]);
         talk.0.received(at(0));
-        said.extend(talk.says(at(0)));
+        events.extend(talk.poll_actions(at(0)));
     }
-    assert_eq!(said, ["1 answered", "2 answered"]);
+    assert_eq!(events, ["1 answered", "2 answered"]);
 }
 
 #[test]
 fn an_unsupported_request_is_not_sent() {
     let mut talk = Talk::open(&[(ApiKey::Metadata, 12)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
-    assert_eq!(talk.says(at(0)), ["1 UnsupportedVersion"]);
+    assert_eq!(talk.poll_actions(at(0)), ["1 UnsupportedVersion"]);
     let metadata = MetadataRequest::default();
     let sent = talk.0.send(&metadata, 11, at(30), Some(2), at(0));
     assert!(matches!(sent, Err(NotSent::Unsupported)), "12 is too high");
@@ -255,20 +255,20 @@ fn the_backoff_doubles_until_a_connection_is_open() {
     let mut now = 0;
     for pause in [1, 2, 4, 4] {
         talk.0.call(heartbeat(1, at(100)), at(now));
-        assert_eq!(talk.says(at(now)), ["connect"]);
+        assert_eq!(talk.poll_actions(at(now)), ["connect"]);
         talk.0.ended(CallError::Refused, at(now));
-        assert_eq!(talk.says(at(now)), ["1 Refused"]);
+        assert_eq!(talk.poll_actions(at(now)), ["1 Refused"]);
         talk.0.call(heartbeat(2, at(now)), at(now));
-        assert_eq!(talk.says(at(now)), ["2 TimedOut"], "it waits for the pause");
+        assert_eq!(talk.poll_actions(at(now)), ["2 TimedOut"], "it waits for the pause");
         now += pause;
     }
     talk.0.call(heartbeat(3, at(100)), at(now));
-    assert_eq!(talk.says(at(now)), ["connect"]);
+    assert_eq!(talk.poll_actions(at(now)), ["connect"]);
     talk.0.connected(at(now));
     let header = talk.next_header();
     talk.respond(&header, &versions(&[]), at(now));
     talk.0.ended(CallError::Unreachable, at(now));
-    talk.says(at(now));
+    talk.poll_actions(at(now));
     talk.0.call(heartbeat(4, at(100)), at(now));
     assert_eq!(talk.0.deadline(), at(now + 1));
 }
@@ -278,16 +278,16 @@ fn an_idle_connection_is_closed() {
     let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(300)), at(5));
     let header = talk.next_header();
-    assert_eq!(talk.says(at(200)), [""; 0], "an answer is awaited");
+    assert_eq!(talk.poll_actions(at(200)), [""; 0], "an answer is awaited");
     talk.respond(&header, &HeartbeatResponse::default(), at(200));
-    assert_eq!(talk.says(at(259)), ["1 answered"]);
+    assert_eq!(talk.poll_actions(at(259)), ["1 answered"]);
     assert_eq!(
-        talk.says(at(260)),
+        talk.poll_actions(at(260)),
         ["close: the connection was idle for too long"]
     );
     assert_eq!(talk.0.deadline(), Instant::NEVER);
     talk.0.call(heartbeat(2, at(300)), at(260));
-    assert_eq!(talk.says(at(260)), ["connect"], "without a pause");
+    assert_eq!(talk.poll_actions(at(260)), ["connect"], "without a pause");
 }
 
 /// A toy mechanism in which the server asks for a colour.
@@ -343,25 +343,25 @@ impl Talk {
 #[test]
 fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
     let mut talk = Talk::with_login();
-    assert_eq!(talk.says(at(0)), [""; 0]);
+    assert_eq!(talk.poll_actions(at(0)), [""; 0]);
     talk.lets_in(at(0));
-    assert_eq!(talk.says(at(0)), ["opened"]);
+    assert_eq!(talk.poll_actions(at(0)), ["opened"]);
     let first = talk.next_header();
     assert_eq!(first.request_api_key, ApiKey::Heartbeat.code());
     talk.respond(&first, &HeartbeatResponse::default(), at(40));
     // One call is in flight and another is queued when re-authentication becomes due.
     talk.0.call(heartbeat(2, at(99)), at(84));
     let second = talk.next_header();
-    assert_eq!(talk.says(at(84)), ["1 answered"]);
+    assert_eq!(talk.poll_actions(at(84)), ["1 answered"]);
     assert_eq!(talk.0.deadline(), at(85));
-    assert_eq!(talk.says(at(85)), [""; 0]);
+    assert_eq!(talk.poll_actions(at(85)), [""; 0]);
     talk.0.call(heartbeat(3, at(99)), at(85));
     talk.respond(&second, &HeartbeatResponse::default(), at(85));
     talk.lets_in(at(85));
     let third = talk.next_header();
     assert_eq!(third.request_api_key, ApiKey::Heartbeat.code());
     talk.respond(&third, &HeartbeatResponse::default(), at(85));
-    assert_eq!(talk.says(at(85)), ["2 answered", "opened", "3 answered"]);
+    assert_eq!(talk.poll_actions(at(85)), ["2 answered", "opened", "3 answered"]);
 }
 
 #[test]
@@ -373,11 +373,11 @@ fn a_rejected_login_closes_the_connection_with_its_reason() {
         mechanisms: vec!["PLAIN".into(), "SCRAM-SHA-512".into()],
     };
     talk.respond(&header, &refusal, at(0));
-    let said = [
+    let events = [
         "close: it does not support the SASL mechanism COLOUR; enabled mechanisms: PLAIN, SCRAM-SHA-512",
         "1 Unreachable",
     ];
-    assert_eq!(talk.says(at(0)), said);
+    assert_eq!(talk.poll_actions(at(0)), events);
 }
 
 /// A mechanism whose first message is produced externally.
@@ -410,18 +410,18 @@ fn a_login_that_waits_for_external_work_times_out() {
     };
     let mut talk = begun();
     assert!(talk.request().is_none(), "the ticket is not there yet");
-    assert_eq!(talk.says(at(0)), ["ran an external login step"]);
+    assert_eq!(talk.poll_actions(at(0)), ["ran an external login step"]);
     let (header, body) = talk.request().expect("the ticket");
     assert!(body.ends_with(b"ticket\0"));
     talk.respond(&header, &SaslAuthenticateResponse::default(), at(0));
-    assert_eq!(talk.says(at(0)), ["opened"]);
+    assert_eq!(talk.poll_actions(at(0)), ["opened"]);
 
     let mut talk = begun();
     let Some(Action::LogIn(work)) = talk.0.poll(at(0)) else {
         panic!("there is something to wait for");
     };
     let end = talk.0.deadline();
-    assert_eq!(talk.says(end), ["close: it did not respond in time"]);
+    assert_eq!(talk.poll_actions(end), ["close: it did not respond in time"]);
     talk.0.go_on(work.carry_out(), end);
     assert!(talk.request().is_none(), "it comes too late");
 }

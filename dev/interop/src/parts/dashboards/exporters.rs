@@ -58,20 +58,20 @@ fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, 
             String::from_utf8_lossy(&output.stderr)
         ));
     }
-    let said = page::parse(&String::from_utf8_lossy(&output.stdout))?;
+    let reported = page::parse(&String::from_utf8_lossy(&output.stdout))?;
     let (ours, mut wrong) = one_page(&nodes.pages()?);
-    for (series, value) in &said {
+    for (series, value) in &reported {
         let own = ours.get(series);
         if own != Some(value) {
             wrong.push(format!("{series:?}: {value}, and a node {own:?}"));
         }
     }
     let of_topic = |s: &&Series| s.labels.get("topic").is_some_and(|topic| topic == TOPIC);
-    if said.keys().filter(of_topic).count() == 0 {
+    if reported.keys().filter(of_topic).count() == 0 {
         wrong.push("nothing is said of the topic".to_owned());
     }
     if wrong.is_empty() {
-        println!("  {library}: {} numbers are the same", said.len());
+        println!("  {library}: {} numbers are the same", reported.len());
     }
     Ok(wrong)
 }

@@ -141,9 +141,9 @@ impl Nodes {
     }
 
     /// The last log lines of every node.
-    pub fn said(&self) -> String {
-        let said: Vec<String> = self.servers.iter().map(Server::said).collect();
-        format!("{}\n{}", self.root.path().display(), said.join("\n--\n"))
+    pub fn log_tail(&self) -> String {
+        let tails: Vec<String> = self.servers.iter().map(Server::log_tail).collect();
+        format!("{}\n{}", self.root.path().display(), tails.join("\n--\n"))
     }
 }
 
@@ -177,10 +177,10 @@ fn tool(words: &[&str]) -> Result<(), String> {
     command.args(["--kill-after=5", LIMIT]).arg(milena()?);
     let command = command.args(words).stdin(Stdio::null());
     let output = command.output().map_err(|e| format!("{words:?}: {e}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     if output.status.success() {
         Ok(())
     } else {
-        Err(format!("{}: {}\n{said}", words.join(" "), output.status))
+        Err(format!("{}: {}\n{stderr}", words.join(" "), output.status))
     }
 }

@@ -18,14 +18,14 @@ pub type Page = BTreeMap<Series, f64>;
 
 /// Fetches `/metrics` from a local port.
 pub fn get(port: u16) -> Result<Page, String> {
-    let said = |error: std::io::Error| format!("/metrics on port {port}: {error}");
+    let failed = |error: std::io::Error| format!("/metrics on port {port}: {error}");
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut stream = TcpStream::connect_timeout(&address, LIMIT).map_err(said)?;
-    stream.set_read_timeout(Some(LIMIT)).map_err(said)?;
+    let mut stream = TcpStream::connect_timeout(&address, LIMIT).map_err(failed)?;
+    stream.set_read_timeout(Some(LIMIT)).map_err(failed)?;
     let request = format!("GET /metrics HTTP/1.0\r\nHost: localhost:{port}\r\n\r\n");
-    stream.write_all(request.as_bytes()).map_err(said)?;
+    stream.write_all(request.as_bytes()).map_err(failed)?;
     let mut response = String::new();
-    stream.read_to_string(&mut response).map_err(said)?;
+    stream.read_to_string(&mut response).map_err(failed)?;
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or((&response, ""));
     let status = head.lines().next().unwrap_or_default();
     if status.contains(" 200 ") {
@@ -69,11 +69,11 @@ mod tests {
     #[test]
     fn a_line_is_a_series() {
         let page = parse("# HELP a b\na{x=\"1\",y=\"b c\"} 2.5\nup 1\n").unwrap();
-        let said: Vec<String> = page.iter().map(|one| format!("{one:?}")).collect();
+        let actual: Vec<String> = page.iter().map(|one| format!("{one:?}")).collect();
         let expected = [
             r#"(Series { name: "a", labels: {"x": "1", "y": "b c"} }, 2.5)"#,
             r#"(Series { name: "up", labels: {} }, 1.0)"#,
         ];
-        assert_eq!(said, expected);
+        assert_eq!(actual, expected);
     }
 }

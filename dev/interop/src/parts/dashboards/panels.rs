@@ -61,7 +61,7 @@ pub fn run() -> Result<(), String> {
         Err(format!(
             "these panels are empty:\n{}\n-- the nodes said:\n{}",
             missing.join("\n"),
-            nodes.said()
+            nodes.log_tail()
         ))
     }
 }

@@ -50,14 +50,14 @@ pub fn all(tools: &mut ToolHost, data: &Path) -> Result<Counts, String> {
         }
     }
     for (flag, files) in kinds.iter().filter(|(_, files)| !files.is_empty()) {
-        let said = tools.ok("kafka-dump-log", &[flag, "--files", &files.join(",")], "")?;
+        let output = tools.ok("kafka-dump-log", &[flag, "--files", &files.join(",")], "")?;
         let bad = |line: &&str| {
             TROUBLES.iter().any(|t| line.contains(t)) && !line.trim_start().starts_with(NO_TROUBLE)
         };
-        if let Some(line) = said.out.lines().chain(said.err.lines()).find(bad) {
+        if let Some(line) = output.out.lines().chain(output.err.lines()).find(bad) {
             return Err(format!("kafka-dump-log {flag}: {line}"));
         }
-        let read = said
+        let read = output
             .out
             .lines()
             .filter(|line| line.starts_with("Dumping "))
@@ -66,16 +66,16 @@ pub fn all(tools: &mut ToolHost, data: &Path) -> Result<Counts, String> {
             return Err(format!(
                 "kafka-dump-log {flag} read {read} of {} files:\n{}",
                 files.len(),
-                said.err
+                output.err
             ));
         }
         counts.files += read;
-        counts.batches += said
+        counts.batches += output
             .out
             .lines()
             .filter(|line| line.starts_with("baseOffset: "))
             .count();
-        counts.records += said
+        counts.records += output
             .out
             .lines()
             .filter(|line| line.starts_with("| offset: "))

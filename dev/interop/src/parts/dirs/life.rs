@@ -68,8 +68,8 @@ impl Story<'_> {
             .join(format!("life-{}.log", self.life));
         let command = command_of(self.place.release, maker, &self.place.properties())?;
         let server = Server::spawn(maker, command, self.place.port, &log)?;
-        let told = self.tell(end);
-        let shown = told.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
+        let result = self.exercise(end);
+        let shown = result.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
         server.end(end)?;
         let read = dump::all(self.tools, &self.place.data())?;
         let compared = self.shown.as_ref().map_or(0, |shown| shown.records.len());
@@ -88,7 +88,7 @@ impl Story<'_> {
         Ok(())
     }
 
-    fn tell(&mut self, end: End) -> Result<Shown, String> {
+    fn exercise(&mut self, end: End) -> Result<Shown, String> {
         match self.shown.take() {
             None => self.make_topics()?,
             Some(before) => {

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_sentence_is_what_a_person_is_told() {
+    fn the_first_sentence_skips_log_lines_and_stack_frames() {
         let log = "[2026-11-25 20:00:00,000] ERROR org.x.Exception: no\n (org.x.Tool)\n";
         assert_eq!(first_sentence(log), "");
         let log = format!("2026-11-25T20:00:00.000000Z  WARN it was so\n{log}");

@@ -33,7 +33,7 @@ const ALONE: &[&str] = &[
 ];
 
 /// Status, standard output and standard error.
-type Said = (i32, String, String);
+type RawOutput = (i32, String, String);
 
 /// Selects Kafka's or Milena's tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,22 +120,22 @@ impl World {
         let typed = self.with_own(&case.typed);
         let begun = Instant::now();
         let tool = words[0].trim_end_matches(".sh");
-        let said = match host {
+        let output = match host {
             Some(_) if ALONE.contains(&tool) => {
                 self.run(java::tool(tool, java::KAFKA)?, &words[1..], &typed)?
             }
             Some(host) => {
                 let words: Vec<&str> = words[1..].iter().map(String::as_str).collect();
-                let said = host.run(tool, &words, &typed)?;
-                (said.status, said.out, said.err)
+                let output = host.run(tool, &words, &typed)?;
+                (output.status, output.out, output.err)
             }
             None if !here(tool) => return Ok(None),
             None => self.ours(tool, &words[1..], &typed)?,
         };
         Ok(Some(CaseOutput {
-            status: said.0,
-            out: self.without_own(said.1),
-            err: self.without_own(said.2),
+            status: output.0,
+            out: self.without_own(output.1),
+            err: self.without_own(output.2),
             took: begun.elapsed(),
         }))
     }
@@ -176,13 +176,13 @@ impl World {
             })
     }
 
-    fn ours(&self, tool: &str, words: &[String], typed: &str) -> Result<Said, String> {
+    fn ours(&self, tool: &str, words: &[String], typed: &str) -> Result<RawOutput, String> {
         let mut command = Command::new(milena()?);
         command.arg(tool);
         self.run(command, words, typed)
     }
 
-    fn run(&self, mut command: Command, words: &[String], typed: &str) -> Result<Said, String> {
+    fn run(&self, mut command: Command, words: &[String], typed: &str) -> Result<RawOutput, String> {
         let input = self.file("stdin");
         fs::write(&input, typed).map_err(|e| e.to_string())?;
         let (out, err) = (self.file("stdout"), self.file("stderr"));

@@ -101,12 +101,12 @@ impl History {
     fn begin(&mut self, out: &mut impl Write) -> std::io::Result<()> {
         writeln!(out, "group {} {}", self.seed, self.first.name())?;
         for at in 0..self.topics.len() {
-            self.tell_topic(at, out)?;
+            self.write_topic(at, out)?;
         }
         Ok(())
     }
 
-    fn tell_topic(&mut self, at: usize, out: &mut impl Write) -> std::io::Result<()> {
+    fn write_topic(&mut self, at: usize, out: &mut impl Write) -> std::io::Result<()> {
         let (name, id, partitions) = &self.topics[at];
         self.driver.topics.put(name, *id, *partitions);
         let bits = u128::from_be_bytes(id.0);
@@ -134,7 +134,7 @@ impl History {
             8 => {
                 let at = self.prng.below(self.topics.len() as u64) as usize;
                 self.topics[at].2 += 1 + self.prng.below(8) as i32;
-                self.tell_topic(at, out)?;
+                self.write_topic(at, out)?;
             }
             _ => self.join(out)?,
         }
@@ -175,7 +175,7 @@ impl History {
             let request = self.leaving(at, LEAVE_FOR_A_WHILE);
             self.members[at].away = true;
             self.send_heartbeat(request)?;
-            return self.tell_written(out);
+            return self.write_members(out);
         }
         let request = self.leaving(at, LEAVE);
         writeln!(out, "leave {}", self.members[at].id)?;
@@ -213,7 +213,7 @@ impl History {
         if self.members[at].there {
             let gone = self.leaving(at, LEAVE_FOR_A_WHILE);
             self.send_heartbeat(gone)?;
-            self.tell_written(out)?;
+            self.write_members(out)?;
             self.members[at].id = self.new_id();
         }
         self.members[at].there = self.members[at].instance.is_some();
@@ -259,14 +259,14 @@ impl History {
             false => "keep",
         };
         writeln!(out, "{words} {target}")?;
-        self.tell_written(out)?;
+        self.write_members(out)?;
         for (member, topics) in self.driver.recorded.drain(..) {
             writeln!(out, "record {member} {}", topics.join(" "))?;
         }
         writeln!(out, "done")
     }
 
-    fn tell_written(&mut self, out: &mut impl Write) -> std::io::Result<()> {
+    fn write_members(&mut self, out: &mut impl Write) -> std::io::Result<()> {
         let mut written = self.driver.written.drain(..);
         written.try_for_each(|member| writeln!(out, "written {member}"))
     }

@@ -41,7 +41,7 @@ impl Client {
     }
 
     /// Sends a line and returns the reply.
-    pub fn says(&mut self, line: &str) -> Result<String, String> {
+    pub fn request(&mut self, line: &str) -> Result<String, String> {
         let io = |error: std::io::Error| format!("{line}: {error}");
         writeln!(self.stdin, "{line}").map_err(io)?;
         self.stdin.flush().map_err(io)?;
@@ -55,13 +55,13 @@ impl Client {
 
     /// Sends a line and parses the reply as a number.
     pub fn number(&mut self, line: &str) -> Result<u64, String> {
-        let response = self.says(line)?;
+        let response = self.request(line)?;
         let number = response.strip_prefix("ok ").and_then(|n| n.parse().ok());
         number.ok_or_else(|| format!("{line}: {response:?}"))
     }
 
     pub fn report(&mut self) -> Result<Report, String> {
-        let response = self.says("report")?;
+        let response = self.request("report")?;
         let numbers: Vec<u64> = response
             .split(' ')
             .skip(1)
@@ -85,7 +85,7 @@ impl Client {
     /// Makes the members leave the group.
     pub fn end(mut self) -> Result<(), String> {
         let members = self.number("members")?;
-        self.says(&format!("close {members}")).map(drop)
+        self.request(&format!("close {members}")).map(drop)
     }
 }
 

@@ -141,7 +141,7 @@ impl Driver {
             names: [Str::copy(name)].into(),
             created: true,
         };
-        self.coordinator.tell_all(&changed, self.now());
+        self.coordinator.notify_all(&changed, self.now());
         self.carry_out();
     }
 

@@ -23,7 +23,7 @@ pub fn run() -> Result<(), String> {
     for protocol in ["classic", "consumer"] {
         let checked = facts(&node, protocol);
         checked
-            .map_err(|reason| format!("{protocol}: {reason}\n-- the broker said:\n{}", node.said()))?;
+            .map_err(|reason| format!("{protocol}: {reason}\n-- the broker said:\n{}", node.log_tail()))?;
     }
     node.stop()
 }
@@ -42,23 +42,23 @@ fn facts(node: &Node, protocol: &str) -> Result<(), String> {
     let group = format!("facts-{protocol}");
     let start = || Client::start(&node.bootstrap(), &group, "facts", &properties(protocol));
     let mut client = start()?;
-    client.says("add 1")?;
+    client.request("add 1")?;
     let alone = client.number("wait 6")?;
-    client.says("add 5")?;
-    client.says("wait 1,1,1,1,1,1")?;
-    client.says("add 1")?;
-    client.says("wait 0,1,1,1,1,1,1")?;
-    client.says(&format!("read {RECORDS}"))?;
-    client.says("close 4")?;
-    client.says("wait 2,2,2")?;
+    client.request("add 5")?;
+    client.request("wait 1,1,1,1,1,1")?;
+    client.request("add 1")?;
+    client.request("wait 0,1,1,1,1,1,1")?;
+    client.request(&format!("read {RECORDS}"))?;
+    client.request("close 4")?;
+    client.request("wait 2,2,2")?;
     let mut victims = start()?;
-    victims.says("add 3")?;
-    client.says("wait 1,1,1")?;
-    victims.says("wait 1,1,1")?;
+    victims.request("add 3")?;
+    client.request("wait 1,1,1")?;
+    victims.request("wait 1,1,1")?;
     let victims_saw = victims.report()?;
     victims.kill()?;
     let died = Instant::now();
-    client.says("wait 2,2,2")?;
+    client.request("wait 2,2,2")?;
     let moved = died.elapsed();
     let least = Duration::from_millis(SESSION_MS - HEARTBEAT_MS - 500);
     if moved < least {

@@ -128,9 +128,9 @@ impl History {
     /// to it.
     fn assign(&mut self, seed: u64) -> String {
         let mut lines = String::new();
-        let mut tell = |line: String| writeln!(lines, "{line}").expect("text takes all");
+        let mut write_line = |line: String| writeln!(lines, "{line}").expect("text takes all");
         for (topic, count) in &self.topics {
-            tell(format!("topic {topic} {count}"));
+            write_line(format!("topic {topic} {count}"));
         }
         for member in &self.members {
             let had = (member.previous.1 >= 0).then_some(&member.previous);
@@ -143,17 +143,17 @@ impl History {
             );
             let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             let instance = member.instance_id.as_deref().unwrap_or("-");
-            tell(format!("member {} {instance} {hex}", member.id));
+            write_line(format!("member {} {instance} {hex}", member.id));
         }
         let mut subscribed = self.topics.clone();
         subscribed.retain(|topic, _| self.members.iter().any(|m| m.topics.contains(topic)));
         let assignment = self.assignor.assign(&self.members, &subscribed);
         for (id, partitions) in &assignment {
             for (topic, partition) in partitions {
-                tell(format!("gets {id} {topic}:{partition}"));
+                write_line(format!("gets {id} {topic}:{partition}"));
             }
         }
-        tell(format!("compare {} {seed}", self.assignor.name()));
+        write_line(format!("compare {} {seed}", self.assignor.name()));
         self.generation += 1;
         for member in &mut self.members {
             let wants = |tp: &TopicPartition| member.topics.contains(&tp.0);

@@ -54,8 +54,8 @@ impl Node {
         }
     }
 
-    pub fn said(&self) -> String {
-        self.server.as_ref().map(Server::said).unwrap_or_default()
+    pub fn log_tail(&self) -> String {
+        self.server.as_ref().map(Server::log_tail).unwrap_or_default()
     }
 
     pub fn bootstrap(&self) -> String {
@@ -99,12 +99,12 @@ impl Node {
             .args(["--bootstrap-server", &self.bootstrap()])
             .output()
             .map_err(|e| e.to_string())?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         if output.status.success() {
-            Ok(said)
+            Ok(stdout)
         } else {
             Err(format!(
-                "{words:?}: {said}{}",
+                "{words:?}: {stdout}{}",
                 String::from_utf8_lossy(&output.stderr)
             ))
         }

@@ -14,7 +14,7 @@ pub fn run() -> Result<(), String> {
     let mut node = Node::start("")?;
     let mut done = BTreeSet::new();
     let worked = changes(&mut node, &mut done);
-    worked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", node.said()))?;
+    worked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", node.log_tail()))?;
     println!(
         "  a share group under Milena, Apache Kafka and Milena: {} records, each done once",
         done.len()

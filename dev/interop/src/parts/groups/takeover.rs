@@ -18,15 +18,15 @@ pub fn run() -> Result<(), String> {
         "moved",
         &["group.protocol=consumer".to_owned()],
     )?;
-    client.says("add 3")?;
-    client.says("wait 2,2,2")?;
-    client.says(&format!("read {RECORDS}"))?;
+    client.request("add 3")?;
+    client.request("wait 2,2,2")?;
+    client.request(&format!("read {RECORDS}"))?;
     let before = client.report()?;
     let mut produced = RECORDS;
     for maker in [Maker::Kafka, Maker::Milena] {
         node.hand_over_to(maker)?;
         let taken = taken_over(&node, &mut client, produced + RECORDS);
-        taken.map_err(|reason| format!("{maker:?} took over: {reason}\n-- it said:\n{}", node.said()))?;
+        taken.map_err(|reason| format!("{maker:?} took over: {reason}\n-- it said:\n{}", node.log_tail()))?;
         produced += RECORDS;
     }
     let after = client.report()?;
@@ -37,8 +37,8 @@ pub fn run() -> Result<(), String> {
         ));
     }
     // Members that join and leave now are handled based on the state that Kafka wrote.
-    client.says("add 3")?;
-    client.says("wait 1,1,1,1,1,1")?;
+    client.request("add 3")?;
+    client.request("wait 1,1,1,1,1,1")?;
     println!(
         "  3 members under Milena, Apache Kafka and Milena: {produced} records read, {} twice, no rebalance",
         after.twice
@@ -49,8 +49,8 @@ pub fn run() -> Result<(), String> {
 
 fn taken_over(node: &Node, client: &mut Client, records: u64) -> Result<(), String> {
     node.produce("moved", RECORDS)?;
-    client.says(&format!("read {records}"))?;
-    client.says("wait 2,2,2")?;
+    client.request(&format!("read {records}"))?;
+    client.request("wait 2,2,2")?;
     let described = node.tool(&[
         "kafka-consumer-groups",
         "--describe",

@@ -30,15 +30,15 @@ pub fn run() -> Result<(), String> {
         return Ok(());
     }
     let realm = Realm::start(&[NODE, ALICE])?;
-    let expected = told_by(Maker::Kafka, &realm)?;
-    let told = told_by(Maker::Milena, &realm)?;
-    if told != expected {
+    let expected = results_on(Maker::Kafka, &realm)?;
+    let actual = results_on(Maker::Milena, &realm)?;
+    if actual != expected {
         return Err(format!(
-            "clients are told\n{told}\nby Milena, and by Apache Kafka\n{expected}"
+            "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
         ));
     }
     println!("  both programs tell clients the same:");
-    told.lines().for_each(|line| println!("    {line}"));
+    actual.lines().for_each(|line| println!("    {line}"));
     one_cluster(&realm)
 }
 
@@ -48,7 +48,7 @@ fn options(realm: &Realm) -> String {
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn told_by(maker: Maker, realm: &Realm) -> Result<String, String> {
+fn results_on(maker: Maker, realm: &Realm) -> Result<String, String> {
     let place = Place::standalone()?;
     let [port] = milena_testkit::free_ports();
     let path = place.properties();
@@ -67,13 +67,13 @@ fn told_by(maker: Maker, realm: &Realm) -> Result<String, String> {
     place.format(maker)?;
     let node = with_options(command(maker, &path)?, &options(realm));
     let server = Server::spawn(maker, node, place.port, &place.root.path().join("log"))?;
-    let told = told(&place, port, realm);
-    let told = told.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.said()))?;
+    let result = login_results(&place, port, realm);
+    let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
-    Ok(told)
+    Ok(result)
 }
 
-fn told(place: &Place, port: u16, realm: &Realm) -> Result<String, String> {
+fn login_results(place: &Place, port: u16, realm: &Realm) -> Result<String, String> {
     let plain = place.bootstrap();
     let tool = |name: &str, words: &[&str]| {
         let words = [&["--bootstrap-server", &plain], words].concat();
@@ -140,12 +140,12 @@ fn list(maker: Maker, port: u16, client: &Path, realm: &Realm) -> Result<String,
     tool.arg(client);
     let output = with_options(tool, &options(realm)).output();
     let output = output.map_err(|error| error.to_string())?;
-    let said = String::from_utf8_lossy(&output.stdout).replace(&address, "ADDRESS");
+    let stdout = String::from_utf8_lossy(&output.stdout).replace(&address, "ADDRESS");
     Ok(match (output.status.success(), maker) {
-        (true, _) => said.trim().to_owned(),
+        (true, _) => stdout.trim().to_owned(),
         // Java's stack trace contains line numbers, so it is not compared.
         (false, Maker::Kafka) => "not let in".to_owned(),
-        (false, Maker::Milena) => said.lines().next().unwrap_or_default().to_owned(),
+        (false, Maker::Milena) => stdout.lines().next().unwrap_or_default().to_owned(),
     })
 }
 
@@ -178,16 +178,16 @@ fn one_cluster(realm: &Realm) -> Result<(), String> {
         tool.arg("--command-config").arg(&client).args(words);
         let output = with_options(tool, &options(realm)).output();
         let output = output.map_err(|error| error.to_string())?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        output.status.success().then_some(said.clone()).ok_or(said)
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        output.status.success().then_some(stdout.clone()).ok_or(stdout)
     };
     cluster.until("both brokers take a topic", || {
         let assignment = ["--replica-assignment", "1:2,2:1"];
         topics(&[&["--create", "--topic", "both"], &assignment[..]].concat()).map(Some)
     })?;
     cluster.until("each copies from the other", || {
-        let said = topics(&["--describe", "--topic", "both"])?;
-        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| said.matches(isr).count());
+        let stdout = topics(&["--describe", "--topic", "both"])?;
+        let in_sync = ["Isr: 1,2", "Isr: 2,1"].map(|isr| stdout.matches(isr).count());
         Ok((in_sync.iter().sum::<usize>() == 2).then_some(()))
     })?;
     println!(

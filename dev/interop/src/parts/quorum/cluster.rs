@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::super::java;
 use super::super::server::{End, Maker, Server, command_of, milena, with_options};
-use super::super::tool_host::Said;
+use super::super::tool_host::ToolOutput;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
 /// The timeout for every wait.
@@ -316,8 +316,8 @@ impl Cluster {
         let mut text = reason.to_owned();
         for node in &self.nodes {
             if let Some(server) = &node.server {
-                let said = server.said();
-                let lines: Vec<&str> = said.lines().collect();
+                let output = server.log_tail();
+                let lines: Vec<&str> = output.lines().collect();
                 let last = lines[lines.len().saturating_sub(15)..].join("\n");
                 text += &format!("\n-- node {} ({:?}) said:\n{last}", node.id, node.maker);
             }
@@ -508,11 +508,11 @@ pub fn tool(name: &str, words: &[&str]) -> Result<String, String> {
 
 /// Like [`tool`], with standard input.
 pub fn typed(name: &str, words: &[&str], input: &str) -> Result<String, String> {
-    said(name, words, input).map(|said| said.out)
+    tool_output(name, words, input).map(|output| output.out)
 }
 
 /// Like [`typed`], but also returns standard error.
-pub fn said(name: &str, words: &[&str], input: &str) -> Result<Said, String> {
+pub fn tool_output(name: &str, words: &[&str], input: &str) -> Result<ToolOutput, String> {
     use std::io::Write;
     use std::process::Stdio;
     let mut child = Command::new(milena()?)
@@ -530,7 +530,7 @@ pub fn said(name: &str, words: &[&str], input: &str) -> Result<Said, String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (out, err) = (text(&output.stdout), text(&output.stderr));
     if output.status.success() && sent.is_ok() {
-        Ok(Said {
+        Ok(ToolOutput {
             status: 0,
             out,
             err,

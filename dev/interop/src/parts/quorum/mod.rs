@@ -15,7 +15,7 @@ use cluster::{Cluster, Roles, Voters, tool, typed};
 use Maker::{Kafka, Milena};
 
 /// Prints a completed step with the elapsed seconds.
-macro_rules! say {
+macro_rules! step {
     ($text:literal $(, $value:expr)* $(,)?) => {
         println!("    {:>3} s  {}", begun().elapsed().as_secs(), format!($text $(, $value)*))
     };
@@ -49,7 +49,7 @@ fn mixed_voters() -> Result<(), String> {
     for id in 1..=4 {
         cluster.format(id, Voters::Static)?;
     }
-    let told = milena_leads(&mut cluster)
+    let result = milena_leads(&mut cluster)
         .and_then(|()| kafka_joins_by_snapshot(&mut cluster))
         .and_then(|()| a_silent_kafka_broker_is_fenced(&cluster))
         .and_then(|()| milena_hands_over(&mut cluster))
@@ -57,7 +57,7 @@ fn mixed_voters() -> Result<(), String> {
         .and_then(|()| a_milena_broker_leaves(&mut cluster))
         .and_then(|()| the_quorum_becomes_dynamic(&cluster))
         .and_then(|()| the_leader_is_killed(&mut cluster));
-    told.map_err(|reason| cluster.report(&reason))?;
+    result.map_err(|reason| cluster.report(&reason))?;
     for id in [1, 2, 3, 4] {
         if cluster.runs(id) {
             cluster.end(id, End::Killed)?;
@@ -65,7 +65,7 @@ fn mixed_voters() -> Result<(), String> {
     }
     let dirs: Vec<_> = (1..=4).map(|id| cluster.metadata(id)).collect();
     let compared = logs::agree(&dirs)?;
-    say!("{compared} batches of the metadata log are the same on every node that has them");
+    step!("{compared} batches of the metadata log are the same on every node that has them");
     Ok(())
 }
 
@@ -82,7 +82,7 @@ fn milena_leads(cluster: &mut Cluster) -> Result<(), String> {
     for at in 0..TOPICS {
         cluster.create(4, &format!("before-{at}"), "4,4,4,4")?;
     }
-    say!("Milena's 3 leads, Apache Kafka's 2 follows; {TOPICS} topics by way of Milena's broker");
+    step!("Milena's 3 leads, Apache Kafka's 2 follows; {TOPICS} topics by way of Milena's broker");
     Ok(())
 }
 
@@ -101,7 +101,7 @@ fn kafka_joins_by_snapshot(cluster: &mut Cluster) -> Result<(), String> {
     cluster.create(1, "both", "1:4,4:1")?;
     cluster.wait_led(4, "both", "", "1,4")?;
     produce_and_consume(cluster, 4, 1, "both", "first", 0)?;
-    say!(
+    step!(
         "broker 1, Apache Kafka, registers with Milena's controller; records through both brokers"
     );
     Ok(())
@@ -114,7 +114,7 @@ fn a_silent_kafka_broker_is_fenced(cluster: &Cluster) -> Result<(), String> {
     cluster.signal(1, "CONT")?;
     cluster.wait_alive(4, &[1, 4])?;
     cluster.wait_led(4, "both", "", "1,4")?;
-    say!("broker 1 falls silent: fenced, its partitions led by 4; back: unfenced and in sync");
+    step!("broker 1 falls silent: fenced, its partitions led by 4; back: unfenced and in sync");
     Ok(())
 }
 
@@ -130,7 +130,7 @@ fn milena_hands_over(cluster: &mut Cluster) -> Result<(), String> {
         cluster.create(4, &format!("between-{at}"), "4,1")?;
     }
     cluster.wait_alive(1, &[1, 4])?;
-    say!(
+    step!(
         "Milena's 3 hands over to Apache Kafka's {leader}, epoch {epoch} to {later}; {TOPICS} topics by way of 4"
     );
     Ok(())
@@ -159,7 +159,7 @@ fn a_milena_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_led(1, "both", "", "1,4")?;
     cluster.wait_led(4, "while-away", "1", "1")?;
     produce_and_consume(cluster, 1, 4, "both", "second", 20)?;
-    say!("broker 4, Milena, leaves an Apache Kafka controller in order and comes back");
+    step!("broker 4, Milena, leaves an Apache Kafka controller in order and comes back");
     Ok(())
 }
 
@@ -186,7 +186,7 @@ fn the_quorum_becomes_dynamic(cluster: &Cluster) -> Result<(), String> {
             "the voters have no directory {directory}:\n{status}"
         ));
     }
-    say!("{leader}, Apache Kafka, raises kraft.version: the voters have directories");
+    step!("{leader}, Apache Kafka, raises kraft.version: the voters have directories");
     Ok(())
 }
 
@@ -200,7 +200,7 @@ fn the_leader_is_killed(cluster: &mut Cluster) -> Result<(), String> {
     cluster.create(4, "after", "4,4")?;
     cluster.wait_led(4, "before-0", "4", "4")?;
     let maker = cluster.maker(next);
-    say!("{leader} is killed: {next}, {maker:?}, leads in epoch {later}; a topic by way of 4");
+    step!("{leader} is killed: {next}, {maker:?}, leads in epoch {later}; a topic by way of 4");
     Ok(())
 }
 
@@ -219,11 +219,11 @@ fn a_kafka_broker_under_milena() -> Result<(), String> {
     cluster.format(5, Voters::Learned)?;
     cluster.format(6, Voters::Learned)?;
     cluster.format(7, Voters::Learned)?;
-    let told = a_kafka_broker_joins(&mut cluster)
+    let result = a_kafka_broker_joins(&mut cluster)
         .and_then(|()| a_kafka_broker_is_killed(&mut cluster))
         .and_then(|()| a_kafka_broker_leaves(&mut cluster))
         .and_then(|()| voters_come_and_go(&mut cluster));
-    told.map_err(|reason| cluster.report(&reason))
+    result.map_err(|reason| cluster.report(&reason))
 }
 
 fn a_kafka_broker_joins(cluster: &mut Cluster) -> Result<(), String> {
@@ -240,7 +240,7 @@ fn a_kafka_broker_joins(cluster: &mut Cluster) -> Result<(), String> {
     cluster.create(5, "both", "5:6,6:5")?;
     cluster.wait_led(5, "both", "", "5,6")?;
     produce_and_consume(cluster, 5, 6, "both", "first", 0)?;
-    say!("broker 5, Apache Kafka, joins a quorum that is Milena's alone");
+    step!("broker 5, Apache Kafka, joins a quorum that is Milena's alone");
     Ok(())
 }
 
@@ -253,7 +253,7 @@ fn a_kafka_broker_is_killed(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_alive(6, &[5, 6])?;
     cluster.wait_led(6, "both", "", "5,6")?;
     produce_and_consume(cluster, 6, 5, "both", "second", 20)?;
-    say!("broker 5 is killed: fenced; back: unfenced and in sync");
+    step!("broker 5 is killed: fenced; back: unfenced and in sync");
     Ok(())
 }
 
@@ -264,7 +264,7 @@ fn a_kafka_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
     let bootstrap = cluster.broker(6);
     let words = ["unregister", "--bootstrap-server", &bootstrap, "--id", "5"];
     tool("kafka-cluster", &words)?;
-    say!("broker 5 leaves in order: its partitions are led by 6 before it is gone");
+    step!("broker 5 leaves in order: its partitions are led by 6 before it is gone");
     Ok(())
 }
 
@@ -274,7 +274,7 @@ fn voters_come_and_go(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_voters(&[1, 7])?;
     cluster.wait_caught_up(&[1, 6, 7])?;
     let (leader, epoch) = cluster.leader()?;
-    say!("7, Apache Kafka, adds itself to the voters; {leader} leads in epoch {epoch}");
+    step!("7, Apache Kafka, adds itself to the voters; {leader} leads in epoch {epoch}");
     let directory = cluster.directory_id(1)?;
     let words = [
         "remove-controller",
@@ -288,7 +288,7 @@ fn voters_come_and_go(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_caught_up(&[1, 6, 7])?;
     let (leader, epoch) = cluster.leader()?;
     cluster.create(6, "under-seven", "6,6")?;
-    say!("1, Milena, is removed: {leader} leads in epoch {epoch}; a topic by way of 6");
+    step!("1, Milena, is removed: {leader} leads in epoch {epoch}; a topic by way of 6");
     let properties = cluster.properties(1).display().to_string();
     let words = ["add-controller"];
     cluster.quorum_with(&["--command-config", &properties], &words)?;
@@ -298,7 +298,7 @@ fn voters_come_and_go(cluster: &mut Cluster) -> Result<(), String> {
         (1, epoch) => Ok(Some((1, epoch))),
         other => Err(format!("{other:?}")),
     })?;
-    say!("1 is added again, and 7 hands over to it: {leader} leads in epoch {epoch}");
+    step!("1 is added again, and 7 hands over to it: {leader} leads in epoch {epoch}");
     Ok(())
 }
 
@@ -377,7 +377,7 @@ fn same_snapshot(cluster: &Cluster, from: u16, to: u16) -> Result<(), String> {
     if sent != received {
         return Err(format!("snapshot {first} of {from} is another at {to}"));
     }
-    say!(
+    step!(
         "node {to}, {other:?}, fetched the snapshot {first} of {maker:?}'s {from}: {} bytes",
         sent.len()
     );

@@ -51,7 +51,7 @@ fn measure(maker: Maker) -> Result<Vec<Measured>, String> {
     let log = place.root.path().join("server.log");
     let server = Server::start(maker, &place.properties(), place.port, &log)?;
     let measured = Scenes { port: place.port }.all();
-    let measured = measured.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.said()))?;
+    let measured = measured.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(measured)
 }

@@ -89,14 +89,14 @@ impl Scenes {
 
     fn writer(self) -> Result<Vec<Measured>, String> {
         let mut wire = self.connect("writer")?;
-        let (mut told, mut took) = (Vec::new(), Vec::new());
+        let (mut throttle_times, mut took) = (Vec::new(), Vec::new());
         for _ in 0..7 {
             let begun = Instant::now();
-            told.push(produce(&mut wire, 250_000)?);
+            throttle_times.push(produce(&mut wire, 250_000)?);
             took.push(begun.elapsed().as_millis() as i64);
         }
         Ok(vec![
-            measured("throttle times of a produce", vec![], told),
+            measured("throttle times of a produce", vec![], throttle_times),
             measured("how long these took", vec![], took),
         ])
     }
@@ -113,16 +113,16 @@ impl Scenes {
 
     fn reader(self) -> Result<Vec<Measured>, String> {
         let mut wire = self.connect("reader")?;
-        let mut told = Vec::new();
+        let mut throttle_times = Vec::new();
         let by_second = by_second(|| {
             let (throttle, bytes) = fetch(&mut wire)?;
-            told.push(throttle);
+            throttle_times.push(throttle);
             Ok(bytes / 1000)
         });
         let read = measured("KB read", vec![], by_second?);
         // How many more fetches fit into the time depends on the machine's load.
-        told.truncate(3);
-        Ok(vec![read, measured("throttle times", vec![], told)])
+        throttle_times.truncate(3);
+        Ok(vec![read, measured("throttle times", vec![], throttle_times)])
     }
 
     fn maker(self) -> Result<Vec<Measured>, String> {
@@ -152,15 +152,15 @@ impl Scenes {
 
     fn busy(self) -> Result<Vec<Measured>, String> {
         let mut wire = self.connect("busy")?;
-        let mut told = Vec::new();
+        let mut throttle_times = Vec::new();
         for _ in 0..6 {
             let response = wire.call(8, &MetadataRequest::default())?;
-            told.push(i64::from(response.throttle_time_ms));
+            throttle_times.push(i64::from(response.throttle_time_ms));
         }
         // Milena's throttle time covers only earlier requests, whereas Apache Kafka's includes the current one.
-        told.remove(0);
+        throttle_times.remove(0);
         let what = "throttle times for the time of requests";
-        Ok(vec![measured(what, vec![], told)])
+        Ok(vec![measured(what, vec![], throttle_times)])
     }
 
     /// Sets quotas at all levels, then repeatedly removes the most specific one.
@@ -181,13 +181,13 @@ impl Scenes {
         for (level, bytes) in LEVELS.iter().zip((10_000..).step_by(1000)) {
             set(setup, level, KEY, Some(f64::from(bytes)))?;
         }
-        let mut told = Vec::new();
+        let mut throttle_times = Vec::new();
         for level in LEVELS {
             thread::sleep(APPLIED);
-            told.push(produce(&mut self.connect("it")?, 250_000)?);
+            throttle_times.push(produce(&mut self.connect("it")?, 250_000)?);
             set(setup, level, KEY, None)?;
         }
-        Ok(measured("throttle times by level", vec![], told))
+        Ok(measured("throttle times by level", vec![], throttle_times))
     }
 
     fn connections(self, setup: &mut Wire) -> Result<Measured, String> {

@@ -31,18 +31,18 @@ pub fn run() -> Result<(), String> {
     fs::write(&file, text).map_err(|e| e.to_string())?;
     let words = ["kafka-storage", "format", "--from-zookeeper"];
     let more = ["--standalone", "-c", &file.display().to_string()];
-    let said = tool(&[&words[..], &more].concat())?;
+    let output = tool(&[&words[..], &more].concat())?;
     zookeeper.go()?;
 
     let command = command_of(java::KAFKA, Maker::Kafka, &file)?;
     let new = Server::spawn(Maker::Kafka, command, old.port, &dir.join("new.log"))?;
-    let used = use_new(&at, &said);
-    used.map_err(|reason| format!("{reason}\n{}", new.said()))?;
+    let used = use_new(&at, &output);
+    used.map_err(|reason| format!("{reason}\n{}", new.log_tail()))?;
     println!("  Apache Kafka 4 goes on where 3.9.2 stopped");
     new.end(End::Clean)
 }
 
-fn use_new(at: &str, said: &str) -> Result<(), String> {
+fn use_new(at: &str, format_output: &str) -> Result<(), String> {
     let there = ["--bootstrap-server", at];
     let read = ["kafka-console-consumer", "--topic", "plain"];
     let all = ["--from-beginning", "--max-messages", "301"];
@@ -54,14 +54,14 @@ fn use_new(at: &str, said: &str) -> Result<(), String> {
     }
     wait("the group's offset is there", || {
         let describe = ["kafka-consumer-groups", "--describe", "--group", "g"];
-        let said = tool(&[&describe[..], &there].concat()).unwrap_or_default();
-        let rows = said.lines().filter(|line| line.contains("plain"));
+        let format_output = tool(&[&describe[..], &there].concat()).unwrap_or_default();
+        let rows = format_output.lines().filter(|line| line.contains("plain"));
         let offsets = rows.filter_map(|row| row.split_whitespace().nth(3)?.parse::<u32>().ok());
         offsets.sum::<u32>() == 100
     })?;
     // Follow the tool's printed instructions verbatim.
-    let line = said.lines().find(|line| line.contains("kafka-features.sh"));
-    let line = line.ok_or_else(|| format!("eligible leader replicas are not named: {said}"))?;
+    let line = format_output.lines().find(|line| line.contains("kafka-features.sh"));
+    let line = line.ok_or_else(|| format!("eligible leader replicas are not named: {format_output}"))?;
     let line = line.replace("kafka-features.sh", "kafka-features");
     let line = line.replace("HOST:PORT", at);
     let words: Vec<&str> = line.split_whitespace().collect();

@@ -96,8 +96,8 @@ fn by_password() -> Result<(), String> {
     let list = ["--list", "--bootstrap-server", &inner[0]];
     let listed = [&list[..], &["--command-config", &token]].concat();
     wait("the token is known", || {
-        let said = olds.run("kafka-topics", &listed, "");
-        said.is_ok_and(|said| said.out.contains("plain"))
+        let output = olds.run("kafka-topics", &listed, "");
+        output.is_ok_and(|output| output.out.contains("plain"))
     })?;
     println!("  they go back, with a delegation token that was made meanwhile");
     nodes.iter_mut().rev().try_for_each(OldBroker::stop)
@@ -107,12 +107,12 @@ fn give_back(node: &OldBroker, options: &str) -> Result<(), String> {
     let file = node.file().display().to_string();
     let mut back = Command::new(milena()?);
     back.args(["kafka-storage", "back-to-zookeeper", "-c", &file]);
-    let said = with_options(back, options).output();
-    let said = said.map_err(|e| e.to_string())?;
-    if said.status.success() {
+    let output = with_options(back, options).output();
+    let output = output.map_err(|e| e.to_string())?;
+    if output.status.success() {
         Ok(())
     } else {
-        Err(format!("back-to-zookeeper: {said:?}"))
+        Err(format!("back-to-zookeeper: {output:?}"))
     }
 }
 
@@ -130,22 +130,22 @@ fn client_file(dir: &Path, name: &str, line: &str) -> Result<String, String> {
 fn make_token(at: &str, client: &str) -> Result<String, String> {
     let there = ["--bootstrap-server", at, "--command-config", client];
     let create = ["--create", "--max-life-time-period", "-1"];
-    let said = tool(&[&["kafka-delegation-tokens"], &there[..], &create].concat())?;
-    let row = said.lines().last().unwrap_or_default();
+    let output = tool(&[&["kafka-delegation-tokens"], &there[..], &create].concat())?;
+    let row = output.lines().last().unwrap_or_default();
     let mut words = row.split_whitespace();
     match (words.next(), words.next()) {
         (Some(id), Some(hmac)) => Ok(format!(
             "{SCRAM} username=\"{id}\" password=\"{hmac}\" tokenauth=true;"
         )),
-        _ => Err(format!("no token: {said}")),
+        _ => Err(format!("no token: {output}")),
     }
 }
 
 fn in_sync(at: &str) -> Result<(), String> {
     let describe = ["kafka-topics", "--describe", "--bootstrap-server", at];
     wait("all replicas are in sync", || {
-        let said = tool(&[&describe[..], &["--under-replicated-partitions"]].concat());
-        said.is_ok_and(|said| said.trim().is_empty())
+        let output = tool(&[&describe[..], &["--under-replicated-partitions"]].concat());
+        output.is_ok_and(|output| output.trim().is_empty())
     })
 }
 

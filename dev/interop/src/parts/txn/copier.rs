@@ -59,7 +59,7 @@ pub struct Copier {
 
 /// A copier's progress report, which counts the records in confirmed commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum Progress {
     Copied(u64),
     Done,
 }
@@ -77,10 +77,10 @@ impl Copier {
         })
     }
 
-    pub fn next(&self, deadline: Instant) -> Result<Said, String> {
+    pub fn next(&self, deadline: Instant) -> Result<Progress, String> {
         let left = deadline.saturating_duration_since(Instant::now());
         match self.lines.recv_timeout(left) {
-            Ok(line) => said(&line).ok_or_else(|| format!("the copier says {line:?}")),
+            Ok(line) => parse_progress(&line).ok_or_else(|| format!("the copier says {line:?}")),
             Err(RecvTimeoutError::Timeout) => Err("the copier is not done in time".into()),
             Err(RecvTimeoutError::Disconnected) => Err("the copier failed".into()),
         }
@@ -108,7 +108,7 @@ fn lines_of(stdout: ChildStdout) -> Receiver<String> {
 }
 
 /// This project's copiers print `copied N` and `done`. Kafka's prints JSON, ending with the stage `ShutdownComplete`.
-fn said(line: &str) -> Option<Said> {
+fn parse_progress(line: &str) -> Option<Progress> {
     let number = |key: &str| {
         let digits = line.split_once(key)?.1;
         let end = digits.find(|c: char| !c.is_ascii_digit());
@@ -116,11 +116,11 @@ fn said(line: &str) -> Option<Said> {
     };
     let ended = line.contains("\"ShutdownComplete\"") && number("\"remaining\":") == Some(0);
     if ended || line == "done" {
-        return Some(Said::Done);
+        return Some(Progress::Done);
     }
     number("copied ")
         .or_else(|| number("\"totalProcessed\":"))
-        .map(Said::Copied)
+        .map(Progress::Copied)
 }
 
 #[cfg(test)]
@@ -132,9 +132,9 @@ mod tests {
         let end = |left| {
             format!(r#"{{"stage":"ShutdownComplete","totalProcessed":7,"remaining":{left}}}"#)
         };
-        assert_eq!(said(&end(0)), Some(Said::Done));
-        assert_eq!(said(&end(3)), Some(Said::Copied(7)));
-        assert_eq!(said("copied 12"), Some(Said::Copied(12)));
-        assert_eq!(said("Exception in thread"), None);
+        assert_eq!(parse_progress(&end(0)), Some(Progress::Done));
+        assert_eq!(parse_progress(&end(3)), Some(Progress::Copied(7)));
+        assert_eq!(parse_progress("copied 12"), Some(Progress::Copied(12)));
+        assert_eq!(parse_progress("Exception in thread"), None);
     }
 }

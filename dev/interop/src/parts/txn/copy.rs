@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use milena_base::Prng;
 
-use super::copier::{By, Copier, Said};
+use super::copier::{By, Copier, Progress};
 use super::dirs::place;
 use crate::parts::java;
 use crate::parts::place::Place;
@@ -65,7 +65,7 @@ fn run(by: By, size: Size) -> Result<(), String> {
     }
     let server = run.copy(server)?;
     let checked = run.check();
-    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.said()))?;
+    checked.map_err(|reason| format!("{reason}\n-- the broker said:\n{}", server.log_tail()))?;
     server.end(End::Clean)
 }
 
@@ -144,11 +144,11 @@ impl Run {
     /// Waits until `until` records, or all records, are copied.
     fn follow(&self, copier: &mut Copier, until: u64) -> Result<Left, String> {
         while self.copied + copier.copied < until {
-            let said = copier.next(self.deadline);
+            let progress = copier.next(self.deadline);
             let so_far = self.copied + copier.copied;
-            match said.map_err(|reason| format!("{reason}, after {so_far} records"))? {
-                Said::Copied(count) => copier.copied = count,
-                Said::Done => return Ok(Left::Done),
+            match progress.map_err(|reason| format!("{reason}, after {so_far} records"))? {
+                Progress::Copied(count) => copier.copied = count,
+                Progress::Done => return Ok(Left::Done),
             }
         }
         Ok(Left::Running)

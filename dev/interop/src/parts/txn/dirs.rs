@@ -61,15 +61,15 @@ impl Journey {
     fn run(&mut self, first: Maker, second: Maker, end: End) -> Result<(), String> {
         let server = self.start(first)?;
         let mut clients = Clients::start(&self.place.bootstrap())?;
-        let said =
-            |reason: String, server: &Server| format!("{reason}\n-- the broker said:\n{}", server.said());
-        before(&mut clients).map_err(|reason| said(reason, &server))?;
+        let with_log =
+            |reason: String, server: &Server| format!("{reason}\n-- the broker said:\n{}", server.log_tail());
+        before(&mut clients).map_err(|reason| with_log(reason, &server))?;
         server.end(end)?;
         let server = self.start(second)?;
-        after(&mut clients).map_err(|reason| said(reason, &server))?;
+        after(&mut clients).map_err(|reason| with_log(reason, &server))?;
         server.end(end)?;
         let server = self.start(first)?;
-        back(&mut clients).map_err(|reason| said(reason, &server))?;
+        back(&mut clients).map_err(|reason| with_log(reason, &server))?;
         server.end(End::Clean)
     }
 }
@@ -160,12 +160,12 @@ fn back(clients: &mut Clients) -> Result<(), String> {
 pub fn eventually(clients: &mut Clients, command: &str, expected: &str) -> Result<(), String> {
     let deadline = Instant::now() + IN_TIME;
     loop {
-        let said = clients.say(command)?;
-        if said == expected {
+        let output = clients.request(command)?;
+        if output == expected {
             return Ok(());
         }
         if Instant::now() > deadline {
-            return Err(format!("{command}: still {said:?}, not {expected:?}"));
+            return Err(format!("{command}: still {output:?}, not {expected:?}"));
         }
         std::thread::sleep(Duration::from_millis(100));
     }

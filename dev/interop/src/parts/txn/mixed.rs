@@ -34,8 +34,8 @@ pub fn run() -> Result<(), String> {
     // Each broker hosts one of the topics.
     cluster.create(1, "milenas", "1")?;
     cluster.create(1, "kafkas", "2")?;
-    let told = transactions(&cluster).map_err(|reason| cluster.report(&reason));
-    let by = told?;
+    let result = transactions(&cluster).map_err(|reason| cluster.report(&reason));
+    let by = result?;
     println!(
         "  Milena and Apache Kafka in one cluster: {} transactions coordinated by Milena and {} by Apache Kafka, in partitions of both",
         3 * by[0],
@@ -69,7 +69,7 @@ fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
                 committed.push(value);
             }
         }
-        match clients.say(&format!("coordinator {id}"))?.as_str() {
+        match clients.request(&format!("coordinator {id}"))?.as_str() {
             "1" => by[0] += 1,
             "2" => by[1] += 1,
             other => return Err(format!("{id} is coordinated by {other}")),

@@ -4,7 +4,7 @@
 use milena_admin::health::{Report, abbreviated, counted};
 
 use crate::doctor::cluster::Cluster;
-use crate::say::timestamp;
+use crate::output::timestamp;
 
 const ABOUT: &str = "timestamps";
 /// Allows for clock skew.

@@ -29,9 +29,9 @@ impl Script {
         let mut facts = vec![error(response.error_code, None)];
         for topic in response.directories.iter().flat_map(|d| &d.topics) {
             for partition in &topic.partitions {
-                let told = error(partition.error_code, None);
+                let outcome = error(partition.error_code, None);
                 facts.push(format!(
-                    "{}-{} {told}",
+                    "{}-{} {outcome}",
                     topic.topic_id, partition.partition_index
                 ));
             }
@@ -63,8 +63,8 @@ impl Script {
         let mut facts = vec![error(response.error_code, None)];
         for topic in &response.replica_election_results {
             for p in &topic.partition_result {
-                let told = error(p.error_code, p.error_message.as_ref());
-                facts.push(format!("{}-{} {told}", topic.topic, p.partition_id));
+                let outcome = error(p.error_code, p.error_message.as_ref());
+                facts.push(format!("{}-{} {outcome}", topic.topic, p.partition_id));
             }
         }
         self.decision_text(&facts, &decision)

@@ -59,8 +59,8 @@ impl Script {
         let decision = self.harness.send(DeleteAclsRequest { filters }, 3);
         let response: DeleteAclsResponse = response_of(decision.clone());
         let result = &response.filter_results[0];
-        let told = error(result.error_code, result.error_message.as_ref());
-        let facts = [format!("{told}, {} matching", result.matching_acls.len())];
+        let outcome = error(result.error_code, result.error_message.as_ref());
+        let facts = [format!("{outcome}, {} matching", result.matching_acls.len())];
         self.decision_text(&facts, &decision)
     }
 
@@ -108,8 +108,8 @@ impl Script {
         };
         let decision = self.harness.send(request, 2);
         let renewed: RenewDelegationTokenResponse = response_of(decision.clone());
-        let told = error(renewed.error_code, None);
-        let fact = format!("{told} {}", renewed.expiry_timestamp_ms);
+        let outcome = error(renewed.error_code, None);
+        let fact = format!("{outcome} {}", renewed.expiry_timestamp_ms);
         self.decision_text(&[fact], &decision)
     }
 
@@ -120,8 +120,8 @@ impl Script {
         };
         let decision = self.harness.send(request, 2);
         let expired: ExpireDelegationTokenResponse = response_of(decision.clone());
-        let told = error(expired.error_code, None);
-        let fact = format!("{told} {}", expired.expiry_timestamp_ms);
+        let outcome = error(expired.error_code, None);
+        let fact = format!("{outcome} {}", expired.expiry_timestamp_ms);
         self.decision_text(&[fact], &decision)
     }
 

@@ -13,7 +13,7 @@ use super::*;
 use crate::convert::Options;
 use crate::give_back::give_back;
 use crate::membership::mirror::Mirror;
-use crate::membership::{look, note_returned, tell_last};
+use crate::membership::{look, note_returned, write_final_metadata};
 
 const BROKER: &str = "/config/brokers/1";
 const TOPIC: &str = "/config/topics/orders";
@@ -69,14 +69,14 @@ fn rollback_keeps_old_passwords_and_keys_but_not_deleted_ones() {
     );
     let mut image = taken_over(&zookeeper);
     let mut mirror = Mirror::default();
-    let mut tell = |image: &Image| {
+    let mut sync = |image: &Image| {
         let mut tree = Visitor::new(&zookeeper);
         while mirror.step(&mut tree, image, false).expect("it answers") {}
         let listed = zookeeper.borrow().listed();
         assert!(!format!("{listed:?}").contains("geheim"));
         listed
     };
-    let listed = tell(&image);
+    let listed = sync(&image);
     assert!(listed[BROKER].contains(ENCRYPTED) && listed[BROKER].contains("log.cleaner.threads"));
     assert!(listed[TOPIC].contains("0.10.2") && listed[TOPIC].contains("1048576"));
     // Apache Kafka 1.0 does not start if this znode exists, and no default was set.
@@ -84,13 +84,13 @@ fn rollback_keeps_old_passwords_and_keys_but_not_deleted_ones() {
 
     set(&mut image, "1", "log.cleaner.threads", None);
     set(&mut image, "", "log.cleaner.threads", Some("3"));
-    let listed = tell(&image);
+    let listed = sync(&image);
     assert!(listed[BROKER].contains(ENCRYPTED) && !listed[BROKER].contains("log.cleaner.threads"));
     assert!(listed["/config/brokers/<default>"].contains("log.cleaner.threads"));
 
     set(&mut image, "1", LOGIN, None);
     set(&mut image, "", "log.cleaner.threads", None);
-    let listed = tell(&image);
+    let listed = sync(&image);
     let left = listed
         .keys()
         .filter(|path| path.starts_with("/config/brokers/"));
@@ -106,25 +106,25 @@ fn epochs_and_producer_ids_never_decrease() {
     old_machine(1).run(&zookeeper);
     image.provenance.epoch = Epoch(40);
     image.provenance.offset = Offset(1000);
-    let runs = tell_last(&mut Visitor::new(&zookeeper), CLUSTER, Some(&image));
+    let runs = write_final_metadata(&mut Visitor::new(&zookeeper), CLUSTER, Some(&image));
     assert!(matches!(runs, Err(MembershipError::Waits(_))), "{runs:?}");
     zookeeper.borrow_mut().end_all_sessions();
     let mut tree = Visitor::new(&zookeeper);
     let before = zookeeper.borrow().listed();
     for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
-        let told = tell_last(&mut tree, cluster, image);
-        assert!(matches!(told, Err(MembershipError::Refused(_))), "{told:?}");
+        let result = write_final_metadata(&mut tree, cluster, image);
+        assert!(matches!(result, Err(MembershipError::Refused(_))), "{result:?}");
     }
     assert_eq!(zookeeper.borrow().listed(), before);
-    tell_last(&mut tree, CLUSTER, Some(&image)).expect("no node is running");
+    write_final_metadata(&mut tree, CLUSTER, Some(&image)).expect("no node is running");
     // A node that stopped earlier has older metadata.
     let mut older = image.clone();
     older.provenance.offset = Offset(999);
     older.next_producer_id = Some(0);
-    tell_last(&mut tree, CLUSTER, Some(&older)).expect("no node is running");
+    write_final_metadata(&mut tree, CLUSTER, Some(&older)).expect("no node is running");
     assert_eq!(note_returned(&mut tree, 1, false), Ok(vec![2]));
     // The other node is lost, and this one has already deleted its metadata.
-    tell_last(&mut tree, CLUSTER, None).expect("the tree has it");
+    write_final_metadata(&mut tree, CLUSTER, None).expect("the tree has it");
     assert_eq!(note_returned(&mut tree, 1, true), Ok(vec![]));
     let listed = zookeeper.borrow().listed();
     let number = |path: &str, key: &str| -> i64 {

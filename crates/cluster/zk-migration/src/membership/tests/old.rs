@@ -178,7 +178,7 @@ fn a_takeover_survives_a_crash_at_each_request() {
             };
             let died = first.boot(&mut dying);
             assert!(
-                matches!(died, Err(MembershipError::Unheard(_))),
+                matches!(died, Err(MembershipError::ZooKeeper(_))),
                 "{what}: {died:?}"
             );
             first.disk.kill();
@@ -229,8 +229,8 @@ fn an_old_broker_may_start_at_any_time() {
         let before = move |sent: u32, zookeeper: &Shared| {
             if sent == nth && kept.borrow().is_none() {
                 let mut old = Visitor::new(zookeeper);
-                let told = br#"{"version":4,"host":"kafka3","port":9092}"#.to_vec();
-                old.create("/brokers/ids/3", Some(told), Mode::Ephemeral)
+                let registration = br#"{"version":4,"host":"kafka3","port":9092}"#.to_vec();
+                old.create("/brokers/ids/3", Some(registration), Mode::Ephemeral)
                     .expect("it is made");
                 let leads = br#"{"version":1,"brokerid":3}"#.to_vec();
                 let leads = old.create(nodes::CONTROLLER, Some(leads), Mode::Ephemeral);
@@ -245,8 +245,8 @@ fn an_old_broker_may_start_at_any_time() {
             Ok(_) => assert!(!leads, "{nth}: both lead"),
             Err(reason) => {
                 let reason = reason.to_string();
-                let is_told = reason.contains("broker 3 at kafka3:9092") || reason.contains("controller");
-                assert!(is_told, "{nth}: {reason}");
+                let is_reported = reason.contains("broker 3 at kafka3:9092") || reason.contains("controller");
+                assert!(is_reported, "{nth}: {reason}");
                 zookeeper.borrow_mut().end_session(session);
                 machine.run(&zookeeper);
             }

@@ -154,9 +154,9 @@ struct Stored;
 impl Then for Stored {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
-        for told in response.responses.iter().filter(|told| told.error_code != 0) {
-            let reason = told.error_message.as_deref().unwrap_or_default();
-            let code = told.error_code;
+        for result in response.responses.iter().filter(|result| result.error_code != 0) {
+            let reason = result.error_message.as_deref().unwrap_or_default();
+            let code = result.error_code;
             warn!("failed to store the configs of a new topic (error {code}): {reason}");
         }
     }

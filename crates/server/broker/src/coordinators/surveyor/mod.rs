@@ -153,9 +153,9 @@ impl Surveyor {
         });
     }
 
-    fn take_shares(&mut self, told: &DescribeShareGroupOffsetsResponse) {
+    fn take_shares(&mut self, response: &DescribeShareGroupOffsetsResponse) {
         self.shares.clear();
-        for group in &told.groups {
+        for group in &response.groups {
             for topic in &group.topics {
                 let known = topic.partitions.iter();
                 let known = known.filter(|p| p.error_code == 0 && p.start_offset >= 0);
@@ -294,8 +294,8 @@ impl Mailbox for Surveyor {
                 self.held = Some((now.mono + SHARES_PATIENCE, seen));
             }
             SurveyEvent::Groups(seen) => self.begin(*seen, now, out),
-            SurveyEvent::Shares(told) => {
-                self.take_shares(&told);
+            SurveyEvent::Shares(response) => {
+                self.take_shares(&response);
                 if let Some((_, seen)) = self.held.take() {
                     self.begin(*seen, now, out);
                 }

@@ -119,6 +119,6 @@ impl Publisher {
             }
         }
         self.dir_sizes.clear();
-        self.tell_of_roles(taken.into_iter(), now, out);
+        self.notify_role_changes(taken.into_iter(), now, out);
     }
 }

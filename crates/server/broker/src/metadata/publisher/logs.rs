@@ -33,7 +33,7 @@ impl Publisher {
         if hosted.future().is_some() {
             out.post(MovesEvent::Look);
         } else if noted.is_some_and(|id| id != here && dirs.index_of(id).is_some()) {
-            out.post(MovesEvent::TellDirectory(id));
+            out.post(MovesEvent::ReportDirectory(id));
         }
     }
 
@@ -69,7 +69,7 @@ impl Publisher {
             }
         };
         if opened.log.lacks_topic_id() {
-            tell_of_new_log(id, out);
+            report_new_log(id, out);
         }
         let (end, committed) = (opened.log.log_end(), opened.high_watermark);
         // A crash after a follower has deleted its segments leaves the same files as a loss.
@@ -90,7 +90,7 @@ impl Publisher {
             *size += 1;
         }
         if assigned_dir != self.broker.partitions.dirs.get(index).id {
-            out.post(MovesEvent::TellDirectory(id));
+            out.post(MovesEvent::ReportDirectory(id));
         }
         Some(hosted)
     }
@@ -208,7 +208,7 @@ impl Publisher {
 }
 
 /// Batches the log with earlier ones, because each post wakes a thread.
-fn tell_of_new_log(id: TopicIdPartition, out: &mut Outbox) {
+fn report_new_log(id: TopicIdPartition, out: &mut Outbox) {
     match out.posts.last_mut() {
         Some(Post::Chore(Chore::NewLogs(ids))) => ids.push(id),
         _ => out.post(Chore::NewLogs(vec![id])),

@@ -56,7 +56,7 @@ impl Quorum {
         }
         let until = self.raft.log().end_offset();
         self.controller.batch_end(until);
-        self.tell_later(changes, until);
+        self.log_when_committed(changes, until);
         if let (Some(call), Some(response)) = (call, decision.response) {
             let parked = Parked { call, response };
             self.parked.entry(until).or_default().push(parked);

@@ -76,14 +76,14 @@ fn on_partition(
     lowered: &mut Lowered,
 ) -> Option<(Epoch, ActionOutcome)> {
     let diverges = data.diverging_epoch.end_offset >= 0;
-    let told = PartitionResult {
+    let result = PartitionResult {
         error: code(data.error_code),
         divergence: diverges.then_some(Divergence {
             epoch: Epoch(data.diverging_epoch.epoch),
             end_offset: Offset(data.diverging_epoch.end_offset),
         }),
     };
-    let verdict = fetcher.on_partition_result(id, told, now.mono);
+    let verdict = fetcher.on_partition_result(id, result, now.mono);
     let hosted = broker.partitions.hosted(id)?;
     let begun = broker.partitions.begin_unless_silent(&hosted);
     let (leader_epoch, settled) = match verdict {

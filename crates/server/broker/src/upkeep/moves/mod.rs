@@ -48,7 +48,7 @@ struct Move {
     nth: u64,
     next: Instant,
     /// When the new directory was last reported to the controller.
-    told: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 /// The state of a move after a step.
@@ -100,7 +100,7 @@ impl Moves {
             future,
             nth: self.begun,
             next: Instant::ZERO,
-            told: None,
+            reported_at: None,
         };
         self.begun += 1;
         self.moves.insert(id, begun);
@@ -128,24 +128,24 @@ impl Moves {
     }
 
     /// Reports unconfirmed directory assignments to the controller.
-    fn tell(&mut self, now: Now, out: &mut Outbox) {
+    fn report_directories(&mut self, now: Now, out: &mut Outbox) {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
         let lies = |id| {
             let hosted = partitions.hosted(id)?;
-            let is_told =
+            let is_reportable =
                 hosted.future().is_none() && !partitions.dirs.get(hosted.dir()).is_offline();
-            is_told.then(|| hosted.dir())
+            is_reportable.then(|| hosted.dir())
         };
         let notes = image.metadata_version().supports_directory_assignment();
         let knows = |id: TopicIdPartition| {
-            let said = image.topics.partition(id.topic_id, id.partition);
-            let said = said.and_then(|partition| partition.directory(partitions.view.node().0));
-            !notes || lies(id).is_none_or(|dir| said == Some(partitions.dirs.get(dir).id))
+            let assigned = image.topics.partition(id.topic_id, id.partition);
+            let assigned = assigned.and_then(|partition| partition.directory(partitions.view.node().0));
+            !notes || lies(id).is_none_or(|dir| assigned == Some(partitions.dirs.get(dir).id))
         };
         for id in self.unconfirmed.due(now.mono, knows) {
             if let Some(dir) = lies(id) {
-                partitions.tell_directory(id, dir, out);
+                partitions.report_directory(id, dir, out);
             }
         }
     }
@@ -241,11 +241,11 @@ impl Moves {
             return self.replace(moving, now, out);
         }
         if moving
-            .told
-            .is_none_or(|told| now.mono.since(told) >= REPORT_INTERVAL)
+            .reported_at
+            .is_none_or(|reported_at| now.mono.since(reported_at) >= REPORT_INTERVAL)
         {
-            moving.told = Some(now.mono);
-            partitions.tell_directory(id, moving.future.dir, out);
+            moving.reported_at = Some(now.mono);
+            partitions.report_directory(id, moving.future.dir, out);
         }
         Stepped::Next(now.mono + partitions.view.settings.replica_fetch_backoff)
     }
@@ -327,7 +327,7 @@ impl Moves {
 
     /// Reverts the directory assignment that was reported to the controller.
     fn take_back(&mut self, id: TopicIdPartition, moving: &Move) {
-        if moving.told.is_some() {
+        if moving.reported_at.is_some() {
             self.unconfirmed.add(id);
         }
     }
@@ -344,7 +344,7 @@ impl Mailbox for Moves {
                 let all = self.moves.values_mut();
                 all.for_each(|moving| moving.next = moving.next.min(now.mono));
             }
-            MovesEvent::TellDirectory(id) => self.unconfirmed.add(id),
+            MovesEvent::ReportDirectory(id) => self.unconfirmed.add(id),
             MovesEvent::Stop => self.stopped = true,
         }
     }
@@ -352,7 +352,7 @@ impl Mailbox for Moves {
     /// Runs one step of the active move that has waited longest.
     fn tick(&mut self, now: Now, out: &mut Outbox) {
         if self.unconfirmed.deadline() <= now.mono {
-            self.tell(now, out);
+            self.report_directories(now, out);
         }
         let due = self.moves.iter().filter(|(_, m)| m.next <= now.mono);
         let mut due: Vec<_> = due.map(|(id, m)| (m.nth, m.next, *id)).collect();

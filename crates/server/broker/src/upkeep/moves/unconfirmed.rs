@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{Instant, TopicIdPartition};
 
 /// The resend interval. The request or its response may be lost, or the request may precede the registration.
-const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The unconfirmed replicas, each with its next resend time.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Unconfirmed {
                 return false;
             }
             if is_due {
-                *next = now + TELL_AGAIN_AFTER;
+                *next = now + RESEND_INTERVAL;
                 due.push(*id);
             }
             true
@@ -53,8 +53,8 @@ mod tests {
     #[test]
     fn a_directory_is_reported_until_it_is_confirmed() {
         let id = TopicIdPartition::new(Uuid::from_parts(1, 1), 0);
-        let (mut unconfirmed, begin) = (Unconfirmed::default(), Instant::ZERO + TELL_AGAIN_AFTER);
-        let later = |times| begin + TELL_AGAIN_AFTER * times;
+        let (mut unconfirmed, begin) = (Unconfirmed::default(), Instant::ZERO + RESEND_INTERVAL);
+        let later = |times| begin + RESEND_INTERVAL * times;
         assert_eq!(unconfirmed.deadline(), Instant::NEVER);
         unconfirmed.add(id);
         // The first report is always sent, because the metadata may be about to change.

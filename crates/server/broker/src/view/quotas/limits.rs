@@ -132,8 +132,8 @@ impl Limits {
             let names = [level[0](&client[0]), level[1](&client[1])];
             let quota = *quotas.get(&names)?;
             let [user, client_id] = [0, 1].map(|at| {
-                let is_said = names[at] != Named::Unsaid;
-                is_said.then(|| client[at].clone())
+                let is_present = names[at] != Named::Unsaid;
+                is_present.then(|| client[at].clone())
             });
             let of = QuotaScope { user, client_id };
             Some(Share { of, quota })

@@ -111,13 +111,13 @@ impl FetchContext {
     }
 
     /// Drops unchanged partitions from an incremental response, and remembers what is sent.
-    pub fn tell(&self, all: &mut Vec<Looked>) {
+    pub fn record_sent(&self, all: &mut Vec<Looked>) {
         let Some((_, session)) = &self.session else {
             return;
         };
         let mut session = lock(session);
         let incremental = self.whole.is_none();
-        all.retain(|looked| session.tell(&looked.requested.key, &looked.data) || !incremental);
+        all.retain(|looked| session.record_sent(&looked.requested.key, &looked.data) || !incremental);
     }
 }
 
@@ -245,7 +245,7 @@ impl FetchSessions {
     }
 
     /// The session id for an empty response. A session that this fetch would have opened is closed.
-    pub fn say_nothing(&self, context: &FetchContext) -> i32 {
+    pub fn empty_response_id(&self, context: &FetchContext) -> i32 {
         let begins = context.whole.is_some();
         if begins && let Some((id, _)) = &context.session {
             lock(&self.table).close(*id);

@@ -144,7 +144,7 @@ struct SentOffsets {
     log_start: i64,
 }
 
-const NOTHING_TOLD: SentOffsets = SentOffsets {
+const NOTHING_SENT: SentOffsets = SentOffsets {
     high_watermark: -1,
     log_start: -1,
 };
@@ -168,7 +168,7 @@ struct Entry {
     place: u64,
     next_read: NextRead,
     parameters: FetchParameters,
-    told: SentOffsets,
+    sent: SentOffsets,
     changes: u64,
 }
 
@@ -212,7 +212,7 @@ impl Session {
             place: self.next_place,
             next_read: NextRead::OnChange,
             parameters,
-            told: NOTHING_TOLD,
+            sent: NOTHING_SENT,
             changes: 0,
         };
         self.next_place += 1;
@@ -294,7 +294,7 @@ impl Session {
         let Some(entry) = self.partitions.get_mut(key) else {
             return;
         };
-        if entry.changes == *changes && !entry.told.lacks(&looked.data) {
+        if entry.changes == *changes && !entry.sent.lacks(&looked.data) {
             self.queues.put(entry, looked.next_read);
         } else {
             self.queues.put(entry, NextRead::Always);
@@ -302,12 +302,12 @@ impl Session {
     }
 
     /// Records the data as sent, and returns whether it changed.
-    pub fn tell(&mut self, key: &FetchKey, data: &PartitionData) -> bool {
+    pub fn record_sent(&mut self, key: &FetchKey, data: &PartitionData) -> bool {
         let Some(entry) = self.partitions.get_mut(key) else {
             return true;
         };
-        let news = entry.told.lacks(data);
-        entry.told = SentOffsets {
+        let news = entry.sent.lacks(data);
+        entry.sent = SentOffsets {
             high_watermark: match data.error_code {
                 0 => data.high_watermark,
                 _ => -1, // so that recovery from the error counts as a change

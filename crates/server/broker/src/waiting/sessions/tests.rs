@@ -63,8 +63,8 @@ fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -
 }
 
 /// The partitions in the response.
-fn told(context: &FetchContext, mut looked: Vec<Looked>) -> Vec<i32> {
-    context.tell(&mut looked);
+fn sent_partitions(context: &FetchContext, mut looked: Vec<Looked>) -> Vec<i32> {
+    context.record_sent(&mut looked);
     looked.iter().map(|l| l.requested.key.partition).collect()
 }
 
@@ -75,7 +75,7 @@ fn a_session_returns_only_what_changed() {
     let first = first.unwrap();
     let session = first.session_id();
     assert_ne!(session, 0);
-    assert_eq!(told(&first, look(&sessions, &first, 5)), [0, 1]);
+    assert_eq!(sent_partitions(&first, look(&sessions, &first, 5)), [0, 1]);
 
     let mut next = request(session, 1, &[]);
     next.forgotten_topics_data = vec![ForgottenTopic {
@@ -86,9 +86,9 @@ fn a_session_returns_only_what_changed() {
     let second = sessions.open(&next, 13, owner(), Instant(1)).unwrap();
     assert_eq!(look(&sessions, &second, 5).len(), 1, "1 was forgotten");
     sessions.mark_changed(id(0));
-    assert!(told(&second, look(&sessions, &second, 5)).is_empty());
+    assert!(sent_partitions(&second, look(&sessions, &second, 5)).is_empty());
     sessions.mark_changed(id(0));
-    assert_eq!(told(&second, look(&sessions, &second, 6)), [0]);
+    assert_eq!(sent_partitions(&second, look(&sessions, &second, 6)), [0]);
 
     let again = sessions.open(&request(session, 1, &[]), 13, owner(), Instant(1));
     assert_eq!(again.err(), Some(ErrorCode::InvalidFetchSessionEpoch));
@@ -104,7 +104,7 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
     let first = sessions.open(&request(0, 0, &[0, 1, 2]), 13, owner(), Instant(0));
     let first = first.unwrap();
     let session = first.session_id();
-    told(&first, look(&sessions, &first, 5));
+    sent_partitions(&first, look(&sessions, &first, 5));
     let next = |epoch, listed: &[i32], at| {
         let request = request(session, epoch, listed);
         sessions.open(&request, 13, owner(), at).unwrap()

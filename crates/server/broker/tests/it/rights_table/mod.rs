@@ -138,7 +138,7 @@ impl<N: Node> Table<'_, N> {
         version: i16,
         mut probe: impl FnMut(&mut Self, &str, usize) -> R::Response,
     ) {
-        let mut told: BTreeMap<Who, String> = BTreeMap::new();
+        let mut outcomes: BTreeMap<Who, String> = BTreeMap::new();
         let mut refusals: BTreeMap<String, Option<Json>> = BTreeMap::new();
         for (number, who) in people::everybody().enumerate() {
             let response = probe(self, &who.name(), number);
@@ -146,12 +146,12 @@ impl<N: Node> Table<'_, N> {
             let verdict = verdict(&json);
             let kept = refusals.entry(verdict.clone());
             kept.or_insert_with(|| refusal_in(&json).map(comparable));
-            told.insert(who, verdict);
+            outcomes.insert(who, verdict);
         }
         let api = format!("{:?}", R::API_KEY);
         let _ = writeln!(self.text, "\n== {api} v{version}{what}");
-        self.tell(&told, "with nothing", Who::Nobody, Who::Only);
-        self.tell(&told, "with everything", Who::Everybody, Who::AllBut);
+        self.write_outcomes(&outcomes, "with nothing", Who::Nobody, Who::Only);
+        self.write_outcomes(&outcomes, "with everything", Who::Everybody, Who::AllBut);
         let mut refusals: Vec<Json> = refusals.into_values().flatten().collect();
         refusals.dedup();
         for refusal in refusals {
@@ -160,11 +160,11 @@ impl<N: Node> Table<'_, N> {
     }
 
     /// Records one user's result, and the permissions that change it.
-    fn tell(&mut self, told: &BTreeMap<Who, String>, with: &str, who: Who, near: fn(Right) -> Who) {
-        let usual = &told[&who];
+    fn write_outcomes(&mut self, outcomes: &BTreeMap<Who, String>, with: &str, who: Who, near: fn(Right) -> Who) {
+        let usual = &outcomes[&who];
         let _ = writeln!(self.text, "{with}: {usual}");
         for right in people::RIGHTS {
-            let other = &told[&near(*right)];
+            let other = &outcomes[&near(*right)];
             if other != usual {
                 let _ = writeln!(self.text, "  {}: {other}", near(*right).label());
             }

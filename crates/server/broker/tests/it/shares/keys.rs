@@ -24,7 +24,7 @@ fn accept(lone: &mut Lone, member: &mut Member, count: i64) {
     produce(lone, "t", count as usize);
     assert_eq!(member.fetch(lone, &[], 100), [(0, count - 1, 1)]);
     for offset in 0..count {
-        assert_eq!(member.say(lone, offset, offset, ACCEPT), 0);
+        assert_eq!(member.acknowledge(lone, offset, offset, ACCEPT), 0);
     }
 }
 
@@ -32,7 +32,7 @@ fn accept(lone: &mut Lone, member: &mut Member, count: i64) {
 fn reject_one(lone: &mut Lone, member: &mut Member) {
     produce(lone, "t", 1);
     assert_eq!(member.fetch(lone, &[], 5), [(0, 0, 1)]);
-    assert_eq!(member.say(lone, 0, 0, REJECT), 0);
+    assert_eq!(member.acknowledge(lone, 0, 0, REJECT), 0);
     lone.pass(5000);
 }
 

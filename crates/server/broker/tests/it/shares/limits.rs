@@ -43,7 +43,7 @@ fn dead_letter_sizes(message_bytes_max: &'static str, sizes: &[&[usize]]) -> Vec
     let mut member = Member::of(&mut lone, "a", topic);
     let fetches = sizes.iter().flat_map(|_| member.fetch(&mut lone, &[], 100));
     let (_, last, _) = fetches.last().unwrap();
-    assert_eq!(member.say(&mut lone, 0, last, REJECT), 0);
+    assert_eq!(member.acknowledge(&mut lone, 0, last, REJECT), 0);
     lone.pass(5000);
 
     let (on, mut request) = (lone.connect(), fetch_of(&lone, "dlq.t"));
@@ -83,7 +83,7 @@ fn a_released_record_returns_although_no_worker_stays_for_the_whole_delay() {
     produce(&mut lone, "t", 1);
     let mut first = Member::of(&mut lone, "a", topic);
     assert_eq!(first.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
-    assert_eq!(first.say(&mut lone, 0, 0, RELEASE), 0);
+    assert_eq!(first.acknowledge(&mut lone, 0, 0, RELEASE), 0);
     lone.hang_up(first.on);
     for expected in [vec![], vec![], vec![(0, 0, 2)]] {
         lone.pass(4000);

@@ -444,8 +444,8 @@ impl AfterPowerCut {
                 );
             }
             let epoch = stored.batch().header().leader_epoch();
-            let told = reader.epoch_for(stored.base.max(self.start));
-            assert_eq!(told, Some(epoch), "{what}: epoch at {}", stored.base);
+            let actual = reader.epoch_for(stored.base.max(self.start));
+            assert_eq!(actual, Some(epoch), "{what}: epoch at {}", stored.base);
         }
         self.check_timestamps(node, what);
     }
@@ -468,11 +468,11 @@ impl AfterPowerCut {
                 .iter()
                 .find(|(at, _)| at >= target)
                 .map(|(_, offset)| *offset);
-            let told = reader
+            let actual = reader
                 .offset_for_timestamp(*target)
                 .expect("the indexes can be read");
             assert_eq!(
-                told.map(|found| found.offset),
+                actual.map(|found| found.offset),
                 first,
                 "{what}: timestamp {target:?}"
             );
@@ -504,13 +504,13 @@ impl AfterPowerCut {
         let opened = Log::open(port, &path, partition(), options(1), hints, now);
         let (mut log, _) = opened.unwrap_or_else(|e| panic!("{what}: {e}"));
         let rebuilt = AfterPowerCut::of(&mut log, what);
-        let told = (&self.producers, &rebuilt.producers);
+        let producers = (&self.producers, &rebuilt.producers);
         assert_eq!(self.summary(), rebuilt.summary(), "{what}: rebuilt");
         let mut expected = self.clone();
         expected.forget_before_start();
         let mut actual = rebuilt.clone();
         actual.forget_before_start();
-        assert_eq!(expected, actual, "{what}: rebuilt; producers {told:?}");
+        assert_eq!(expected, actual, "{what}: rebuilt; producers {producers:?}");
     }
 
     /// Leaves out what cannot be read from the batches of a log that does not begin at 0.

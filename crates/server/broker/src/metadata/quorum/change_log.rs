@@ -20,13 +20,13 @@ impl Quorum {
     }
 
     /// Queues the lines until everything below `until` is committed.
-    pub(super) fn tell_later(&mut self, lines: Vec<LogLine>, until: Offset) {
-        self.told
+    pub(super) fn log_when_committed(&mut self, lines: Vec<LogLine>, until: Offset) {
+        self.pending_log_lines
             .extend(lines.into_iter().map(|line| (until, line)));
     }
 
-    pub(super) fn tell_committed(&mut self, committed: Offset) {
-        while let Some((_, line)) = self.told.pop_front_if(|(until, _)| *until <= committed) {
+    pub(super) fn log_committed(&mut self, committed: Offset) {
+        while let Some((_, line)) = self.pending_log_lines.pop_front_if(|(until, _)| *until <= committed) {
             if line.warns {
                 warn!("{}", line.text)
             } else {
