@@ -49,7 +49,6 @@ const NAMES: &[(&str, &str)] = &[
 
 /// Banned words and names that are tolerated until their last use is renamed. The list may only shrink.
 const EXCEPTIONS: &[&str] = &[
-    "patience",
     "rights",
     "led",
     "gone",

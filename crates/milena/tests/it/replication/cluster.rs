@@ -26,7 +26,7 @@ use crate::wire::Wire;
 use super::network::Network;
 
 /// The client timeout for a node that may be paused.
-pub const CLIENT_PATIENCE: Duration = Duration::from_secs(1);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Partitions in their order, and the addresses of nodes.
 pub type View = (Vec<MetadataResponsePartition>, BTreeMap<i32, String>);
@@ -197,7 +197,7 @@ impl Client {
         let known: Vec<String> = self.0.lock().unwrap().iter().flatten().cloned().collect();
         known.into_iter().filter_map(move |address| {
             let wire = Wire::try_connect(&address)?;
-            wire.within(CLIENT_PATIENCE).try_call(request, version)
+            wire.within(CLIENT_TIMEOUT).try_call(request, version)
         })
     }
 

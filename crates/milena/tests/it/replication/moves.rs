@@ -12,7 +12,7 @@ use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 use milena_protocol::{ElectLeadersRequest, FindCoordinatorRequest, OffsetFetchRequest, Str};
 
 use super::Workload;
-use super::cluster::{CLIENT_PATIENCE, Client, Cluster};
+use super::cluster::{CLIENT_TIMEOUT, Client, Cluster};
 use super::network::Network;
 use crate::cluster::until;
 use crate::node::TIMEOUT;
@@ -164,7 +164,7 @@ fn committed(address: &str, group: &str) -> Option<(i16, BTreeMap<i32, i64>)> {
         require_stable: true,
         ..OffsetFetchRequest::default()
     };
-    let wire = Wire::try_connect(address)?.within(CLIENT_PATIENCE);
+    let wire = Wire::try_connect(address)?.within(CLIENT_TIMEOUT);
     let mut response = { wire }.try_call(&request, 9)?;
     let group = response.groups.remove(0);
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);

@@ -17,7 +17,7 @@ use crate::wire::Wire;
 const NOW: i64 = 1_700_000_000_000;
 const RECORDS_PER_BATCH: i64 = 10;
 /// A writer's response timeout, which is longer than the request's timeout.
-const PRODUCE_PATIENCE: Duration = Duration::from_secs(6);
+const PRODUCE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Writes numbered records to one partition until stopped, retrying each batch until it is acknowledged.
 pub struct Writer {
@@ -57,7 +57,7 @@ impl Writer {
         if wire.is_none() {
             let leader = self.client.leader(self.topic, self.partition);
             let connected = leader.and_then(|(_, at)| Wire::try_connect(&at));
-            *wire = connected.map(|wire| wire.within(PRODUCE_PATIENCE));
+            *wire = connected.map(|wire| wire.within(PRODUCE_TIMEOUT));
         }
         let Some(wire) = wire else { return false };
         let response = wire.try_call(request, 9);

@@ -21,7 +21,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::cluster::until;
-use crate::replication::cluster::{CLIENT_PATIENCE, Client};
+use crate::replication::cluster::{CLIENT_TIMEOUT, Client};
 use crate::transactional::{batch, init_request, now_ms};
 use crate::wire::{Wire, produce};
 
@@ -121,7 +121,7 @@ fn coordinator(client: &Client, key_type: i8, key: &str) -> Option<Wire> {
 }
 
 fn connect(address: &str) -> Option<Wire> {
-    Some(Wire::try_connect(address)?.within(10 * CLIENT_PATIENCE))
+    Some(Wire::try_connect(address)?.within(10 * CLIENT_TIMEOUT))
 }
 
 fn leader(client: &Client, topic: &str) -> Option<Wire> {

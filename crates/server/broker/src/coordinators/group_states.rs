@@ -27,7 +27,7 @@ use crate::events::share_state::request_state;
 /// How long to retry finding a coordinator while a client waits.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout for fetching an end offset from a partition leader.
-const END_PATIENCE: Duration = Duration::from_secs(10);
+const END_OFFSET_TIMEOUT: Duration = Duration::from_secs(10);
 /// The ListOffsets timestamp that selects the latest offset.
 const LATEST: i64 = -1;
 
@@ -198,7 +198,7 @@ impl GroupStates {
         };
         let (tag, to) = (self.tags.take(), PeerAddress::Broker(leader));
         self.ends.insert(tag, lookup);
-        let deadline = now.mono + END_PATIENCE;
+        let deadline = now.mono + END_OFFSET_TIMEOUT;
         let (lane, requester) = (Lane::ShareState, Requester::SHARE_ENDS);
         out.call(PeerCall::new(to, lane, request, deadline, requester, tag));
         None

@@ -19,7 +19,7 @@ const FETCHES: u32 = 4;
 /// The backoff after an unsuccessful wait for a follower, as a multiple of the wait's length.
 const PAUSES: u32 = 10;
 /// The minimum wait. A shorter interval between two fetches is not a reliable measure of the follower.
-const PATIENCE_MIN: Duration = Duration::from_millis(20);
+const WAIT_MIN: Duration = Duration::from_millis(20);
 /// The maximum wait is `replica.lag.time.max.ms` divided by this number.
 const LAG_PART: u32 = 8;
 
@@ -38,7 +38,7 @@ impl ReplicaProgress {
 
     fn wait_max(&self, lag_max: Duration) -> Duration {
         let some_fetches = self.fetch_every * FETCHES;
-        some_fetches.max(PATIENCE_MIN).min(lag_max / LAG_PART)
+        some_fetches.max(WAIT_MIN).min(lag_max / LAG_PART)
     }
 }
 

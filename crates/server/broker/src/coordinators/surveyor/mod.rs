@@ -37,7 +37,7 @@ const OFFSETS_A_SECOND: usize = 20_000;
 /// Share groups are surveyed less often, because each partition needs a separate request.
 const SHARES_EVERY: Duration = Duration::from_secs(15);
 /// How long a survey waits for the share coordinators.
-const SHARES_PATIENCE: Duration = Duration::from_secs(2);
+const SHARES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The mailbox that surveys the coordinators.
 pub struct Surveyor {
@@ -291,7 +291,7 @@ impl Mailbox for Surveyor {
             SurveyEvent::MetricsRequested => self.on_metrics_requested(now),
             SurveyEvent::HistoryRequested => self.on_history_requested(now),
             SurveyEvent::Groups(seen) if seen.awaits_shares => {
-                self.held = Some((now.mono + SHARES_PATIENCE, seen));
+                self.held = Some((now.mono + SHARES_TIMEOUT, seen));
             }
             SurveyEvent::Groups(seen) => self.begin(*seen, now, out),
             SurveyEvent::Shares(response) => {

@@ -9,7 +9,7 @@ use milena_telemetry::Resource;
 
 const INTERVAL_MS: u64 = 60_000;
 const INTERVAL_MS_MIN: u64 = 100;
-const PATIENCE_MS: u64 = 10_000;
+const TIMEOUT_MS: u64 = 10_000;
 /// Appended to a general endpoint that is not specific to metrics.
 const PATH: &str = "v1/metrics";
 
@@ -64,7 +64,7 @@ impl Settings {
         let time_limit = millis(
             "OTEL_EXPORTER_OTLP_TIMEOUT",
             of_metrics("TIMEOUT"),
-            PATIENCE_MS,
+            TIMEOUT_MS,
         )?;
         Ok(Some(Settings {
             url,
