@@ -272,7 +272,7 @@ fn plan(criterion: &mut Criterion) {
 }
 
 /// One decision of the authorizer, as every request needs.
-fn rights(criterion: &mut Criterion) {
+fn authorization(criterion: &mut Criterion) {
     let mut prng = Prng::new(7);
     let mut acl = |number: u64| AccessControlEntryRecord {
         id: Uuid::random(&mut prng),
@@ -341,7 +341,7 @@ criterion_group!(
     append,
     look_up,
     plan,
-    rights,
+    authorization,
     counts
 );
 criterion_main!(costs);

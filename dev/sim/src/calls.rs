@@ -21,7 +21,7 @@ impl World {
             now: self.now,
             prng: &mut client.prng,
             partition_checks: &self.partition_checks,
-            rights: &self.rights,
+            acls: &self.acls,
             nodes,
             has_rotted: self.has_rotted,
             requests: Vec::new(),

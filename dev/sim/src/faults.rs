@@ -126,7 +126,7 @@ impl World {
         {
             return Some("it has one log directory");
         }
-        let needs_life = !matches!(
+        let needs_process = !matches!(
             kind,
             Kind::Jump { .. }
                 | Kind::Slow { .. }
@@ -145,7 +145,7 @@ impl World {
                 | Kind::Elect
                 | Kind::Reorder { .. }
         );
-        if needs_life && at.live.is_none() {
+        if needs_process && at.live.is_none() {
             return Some("it is down");
         }
         if matches!(kind, Kind::Blackout { .. }) {

@@ -112,7 +112,7 @@ impl World {
             && let Some(live) = &at.live
         {
             let image = live.broker.view.image();
-            self.rights.published(node, at.life, &image);
+            self.acls.published(node, at.life, &image);
         }
         self.check(checked);
         for (step, node) in self.partition_checks.tiers.take_steps() {

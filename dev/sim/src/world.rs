@@ -9,7 +9,7 @@ use milena_broker::{Post, Reply, ReplyTo};
 
 use crate::bucket::Bucket;
 use crate::clients::Client;
-use crate::clients::guest::Rights;
+use crate::clients::guest::PublishedAcls;
 use crate::election_checks::PendingElections;
 use crate::net::{ConnId, Departure, Host, Net, Opener, Parcel};
 use crate::node::Node;
@@ -170,7 +170,7 @@ pub struct World {
     pub prng: Prng,
     pub partition_checks: PartitionChecks,
     pub quorum_checks: QuorumChecks,
-    pub rights: Rights,
+    pub acls: PublishedAcls,
     pub scaling: Scaling,
     pub signs: Signs,
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
@@ -211,7 +211,7 @@ impl World {
             clients,
             prng,
             quorum_checks: QuorumChecks::default(),
-            rights: Rights::default(),
+            acls: PublishedAcls::default(),
             scaling: Scaling::default(),
             signs: Signs::default(),
             has_rotted: false,

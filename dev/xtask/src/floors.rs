@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_folder_needs_a_floor() {
+    fn a_second_folder_needs_a_layer() {
         let files = [
             "crates/wire/connection/src/a/mod.rs",
             "crates/wire/connection/src/b/mod.rs",

@@ -105,9 +105,9 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     ];
     let required = options.require(&["bootstrap-server", "command-config"]);
     required.map_err(Stop::Usage)?;
-    for (action, needs, excludes) in rules {
+    for (action, required_flags, excludes) in rules {
         if options.has(action) {
-            options.require(needs).map_err(Stop::Usage)?;
+            options.require(required_flags).map_err(Stop::Usage)?;
             options.exclude(action, excludes).map_err(Stop::Usage)?;
         }
     }

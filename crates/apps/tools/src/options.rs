@@ -18,7 +18,7 @@ pub struct Flag {
     pub name: &'static str,
     pub arg: Arg,
     /// The flag is valid only with one of these flags (joptsimple's `availableIf`). Empty means no restriction.
-    pub needs: &'static [&'static str],
+    pub requires: &'static [&'static str],
     pub default: Option<&'static str>,
     pub help: &'static str,
 }
@@ -28,7 +28,7 @@ pub const fn switch(name: &'static str, help: &'static str) -> Flag {
     Flag {
         name,
         arg: Arg::None,
-        needs: &[],
+        requires: &[],
         default: None,
         help,
     }
@@ -50,8 +50,8 @@ impl Flag {
         }
     }
 
-    pub const fn with(self, needs: &'static [&'static str]) -> Flag {
-        Flag { needs, ..self }
+    pub const fn with(self, requires: &'static [&'static str]) -> Flag {
+        Flag { requires, ..self }
     }
 
     /// Makes the value optional.
@@ -132,7 +132,7 @@ impl Spec {
             options.order.push(flag.name);
             options.given.entry(flag.name).or_default().extend([value]);
         }
-        options.check_needs()?;
+        options.check_available()?;
         Ok(options)
     }
 
@@ -298,10 +298,10 @@ impl Options {
         }
     }
 
-    fn check_needs(&self) -> Result<(), String> {
+    fn check_available(&self) -> Result<(), String> {
         let lacks = |flag: &&Flag| {
-            let alone = !flag.needs.iter().any(|need| self.given.contains_key(need));
-            self.given.contains_key(flag.name) && !flag.needs.is_empty() && alone
+            let alone = !flag.requires.iter().any(|need| self.given.contains_key(need));
+            self.given.contains_key(flag.name) && !flag.requires.is_empty() && alone
         };
         let lacking: Vec<&str> = self
             .spec

@@ -149,12 +149,12 @@ pub(crate) fn dependencies(argument: &str) -> Result<String, String> {
     }
     let known = feature(name).ok_or_else(|| format!("Unknown feature: {name}"))?;
     let unsupported = || format!("Feature level {level} is not supported for feature {name}");
-    let needs = known.level(level).ok_or_else(unsupported)?.dependencies;
-    if needs.is_empty() {
+    let required = known.level(level).ok_or_else(unsupported)?.dependencies;
+    if required.is_empty() {
         return Ok(format!("{name}={level} has no dependencies.\n"));
     }
     let mut text = format!("{name}={level} requires:\n");
-    for (other, level) in needs {
+    for (other, level) in required {
         let version = MetadataVersion::from_level(*level).filter(|_| *other == METADATA_VERSION);
         let _ = match version {
             Some(version) => writeln!(text, "    {other}={level} ({})", version.name()),

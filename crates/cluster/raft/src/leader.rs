@@ -220,11 +220,11 @@ impl Leader {
     /// Whether the leader must resign because no majority of voters has fetched in time. Always false for a single
     /// voter.
     pub fn lost_quorum(&self, now: Instant) -> bool {
-        self.needs_others() && self.check_quorum_at <= now
+        self.has_other_voters() && self.check_quorum_at <= now
     }
 
     /// Whether there are other voters.
-    pub fn needs_others(&self) -> bool {
+    pub fn has_other_voters(&self) -> bool {
         self.voters.values().any(|state| !state.is(self.local))
     }
 
@@ -252,7 +252,7 @@ impl Leader {
 
     pub fn is_followed(&mut self, now: Instant) -> bool {
         let local = self.local;
-        self.needs_others() || self.observer_states(now).any(|state| !state.is(local))
+        self.has_other_voters() || self.observer_states(now).any(|state| !state.is(local))
     }
 
     pub fn is_local(&self, state: &ReplicaState) -> bool {

@@ -103,7 +103,7 @@ const NO_OPERATION: i32 = -1;
 /// The result of the operations in a multi request that were not attempted or were rolled back.
 const NOT_TRIED: i32 = -2;
 const EPHEMERAL: i32 = 1;
-const ALL_RIGHTS: i32 = 31;
+const ALL_PERMISSIONS: i32 = 31;
 const READ: i32 = 1;
 /// Only brokers may read the nodes below these paths.
 const SECRET: [&str; 3] = [USERS, BROKER_CONFIGS, TOKENS];
@@ -133,7 +133,7 @@ impl Request {
         match self {
             Request::Create { path, data, mode } => {
                 to.string(&whole(path)).buffer(data.as_deref());
-                write_rights(path, owned, to);
+                write_acl(path, owned, to);
                 to.int(i32::from(*mode == Mode::Ephemeral) * EPHEMERAL);
             }
             Request::Delete { path, version } | Request::Check { path, version } => {
@@ -222,15 +222,15 @@ impl Request {
 }
 
 /// Writes the ACL of a new node, as Kafka brokers do with `zookeeper.set.acl`.
-fn write_rights(path: &str, owned: bool, to: &mut Writer) {
+fn write_acl(path: &str, owned: bool, to: &mut Writer) {
     // Old consumers write their offsets directly to ZooKeeper.
     if !owned || path.starts_with(CONSUMERS) {
-        to.int(1).int(ALL_RIGHTS).string("world").string("anyone");
+        to.int(1).int(ALL_PERMISSIONS).string("world").string("anyone");
         return;
     }
     let is_secret = SECRET.iter().any(|secret| path.starts_with(secret));
     to.int(if is_secret { 1 } else { 2 });
-    to.int(ALL_RIGHTS).string("auth").string("");
+    to.int(ALL_PERMISSIONS).string("auth").string("");
     if !is_secret {
         to.int(READ).string("world").string("anyone");
     }

@@ -26,7 +26,7 @@ pub struct RequestContext {
     pub client_id: Str,
     pub client_host: IpAddr,
     /// `None` if the client may see every topic.
-    pub rights: Option<Arc<dyn TopicAuthorizer>>,
+    pub authorizer: Option<Arc<dyn TopicAuthorizer>>,
 }
 
 impl RequestContext {
@@ -36,7 +36,7 @@ impl RequestContext {
             api_version,
             client_id: Str::EMPTY,
             client_host: Ipv4Addr::LOCALHOST.into(),
-            rights: None,
+            authorizer: None,
         }
     }
 

@@ -45,7 +45,7 @@ impl Committing<'_> {
 
     /// Whether a group with member epochs skips member validation. Transactional commits without a member come from
     /// producers that send no group metadata.
-    pub(crate) fn needs_no_member(&self, group_is_empty: bool) -> bool {
+    pub(crate) fn skips_member_validation(&self, group_is_empty: bool) -> bool {
         let (request, epoch) = (self.request, self.request.generation_id_or_member_epoch);
         let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
         (epoch < 0 && group_is_empty) || (self.version.is_none() && epoch == -1 && names_nobody)

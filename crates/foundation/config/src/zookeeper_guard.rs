@@ -87,7 +87,7 @@ impl ZooKeeperGuard {
     }
 
     /// `zookeeper.set.acl`: whether new znodes get an ACL that makes their creator the owner.
-    pub fn sets_rights(&self) -> bool {
+    pub fn sets_acls(&self) -> bool {
         self.is_on("set.acl")
     }
 }
@@ -120,7 +120,7 @@ mod tests {
         options.set_option("zookeeper.ssl.keyStore.password", "other");
         options.set_option("zookeeper.ssl.trustStore.location", "/t");
         let guard = ZooKeeperGuard::of(&file).or(&options);
-        assert!(guard.has_tls() && !guard.sets_rights());
+        assert!(guard.has_tls() && !guard.sets_acls());
         assert_eq!(guard.get("ssl.keystore.password"), Some("secret"));
         assert_eq!(guard.get("ssl.truststore.location"), Some("/t"));
         assert!(!format!("{guard:?}").contains("secret"));

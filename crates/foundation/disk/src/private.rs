@@ -52,7 +52,7 @@ pub fn of(file: &Path) -> Option<Private> {
 impl Private {
     fn fits(&self, file: &Metadata) -> bool {
         let owner = (file.uid(), file.gid());
-        file.mode() & 0o777 == rights(file) && owner == (self.user, self.group)
+        file.mode() & 0o777 == shared_mode(file) && owner == (self.user, self.group)
     }
 
     /// Assigns a file to the directory's owner and group, as far as this process is permitted, and removes all other
@@ -66,7 +66,7 @@ impl Private {
             // Only root can change a file's owner, but this user may be a member of the group.
             let _ = fchown(file, None, Some(self.group));
         }
-        let mode = rights(&metadata);
+        let mode = shared_mode(&metadata);
         if metadata.mode() & 0o777 == mode {
             // Only the owner may set a file's permissions, and the owner may be another user in the group.
             return Ok(());
@@ -76,7 +76,7 @@ impl Private {
 }
 
 /// The owner's permissions, copied to the group.
-fn rights(file: &Metadata) -> u32 {
+fn shared_mode(file: &Metadata) -> u32 {
     let owners = file.mode() & 0o600;
     owners | owners >> 3
 }
@@ -90,7 +90,7 @@ mod tests {
     fn files_of_a_private_directory_are_for_its_owner_and_group() {
         let root = tempfile::tempdir().expect("a directory");
         let path = |name: &str| root.path().join(name);
-        let rights = |name: &str| fs::metadata(path(name)).expect("a file").mode() & 0o777;
+        let mode_of = |name: &str| fs::metadata(path(name)).expect("a file").mode() & 0o777;
         for (name, mode) in [("old", 0o644), ("done", 0o444)] {
             fs::write(path(name), "x").expect("written");
             fs::set_permissions(path(name), Permissions::from_mode(mode)).expect("set");
@@ -100,7 +100,7 @@ mod tests {
             .open(&path("new"), OpenMode::Create)
             .expect("it can be made");
         replace(&OsDisk, &path("small"), b"x").expect("it can be made");
-        let all = ["old", "done", "new", "small"].map(rights);
+        let all = ["old", "done", "new", "small"].map(mode_of);
         assert_eq!(all, [0o660, 0o440, 0o660, 0o660]);
     }
 }

@@ -527,7 +527,7 @@ fn session_tickets_do_not_outlive_the_clients_certificate() {
 }
 
 #[test]
-fn a_certificate_needs_no_name_where_the_login_gives_one() {
+fn principal_mapping_rules_do_not_apply_with_sasl() {
     let authority = Authority::new();
     let (home, own) = home(&authority);
     let home = home

@@ -37,9 +37,9 @@ pub use counts::Counts;
 pub use counts::certificates::ShownCertificate;
 pub use counts::machine::{ListenerTraffic, Machine, Process};
 pub use counts::requests::{RequestCounts, RequestKind, Timing, Took};
-pub use events::controller_call::{ControllerCall, Client, Needs, QuorumRequest, Then};
+pub use events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest, Then};
 pub use events::caller::{
-    Amends, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
+    ResponseFilters, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
 };
 pub use events::coordinators::{
     CoordinatorEvent, Deferred, GroupsKind, Large, MarkerCallback, TxnKind,

@@ -35,7 +35,7 @@ mod quorum;
 mod quotas;
 mod registry;
 pub mod replace;
-mod rights;
+mod acls;
 mod runner;
 mod sasl;
 mod scaling;
@@ -217,7 +217,7 @@ const PARTS: &[(&str, &str, Part)] = &[
     (
         "rights",
         "the ACLs that each Apache Kafka API checks, recorded as a reference for Milena's tests",
-        rights::run,
+        acls::run,
     ),
     (
         "sasl",
@@ -436,7 +436,7 @@ fn missing_program(part: &str) -> Option<&'static str> {
         dirs.map(|dir| std::path::Path::new(dir).join(program))
             .any(|file| file.exists())
     };
-    let needed = NEEDED.iter().find(|(needs, _)| *needs == part);
+    let needed = NEEDED.iter().find(|(name, _)| *name == part);
     needed
         .map(|(_, program)| *program)
         .filter(|program| !is_there(program))

@@ -15,7 +15,7 @@ use crate::plan::Time;
 
 /// The guest's permission according to each node's published metadata.
 #[derive(Default)]
-pub struct Rights {
+pub struct PublishedAcls {
     nodes: BTreeMap<usize, Shown>,
 }
 
@@ -27,7 +27,7 @@ struct Shown {
     changes: u64,
 }
 
-impl Rights {
+impl PublishedAcls {
     pub fn published(&mut self, node: usize, life: u32, image: &Image) {
         let may_see = !image.security.acls.is_empty();
         let first = Shown {
@@ -72,7 +72,7 @@ impl Actor for Guest {
         self.wake = cx.now + AGAIN;
         if self.in_flight.is_none() {
             let node = cx.any(&self.brokers);
-            self.in_flight = Some((node, cx.rights.nodes.get(&node).copied()));
+            self.in_flight = Some((node, cx.acls.nodes.get(&node).copied()));
             let topic = MetadataRequestTopic {
                 name: Some(Str::copy(&self.topic)),
                 ..MetadataRequestTopic::default()
@@ -96,7 +96,7 @@ impl Actor for Guest {
         let (Some(topic), Some(shown)) = (decoded, before) else {
             return Ok(());
         };
-        if cx.rights.nodes.get(&node) != Some(&shown) {
+        if cx.acls.nodes.get(&node) != Some(&shown) {
             return Ok(());
         }
         self.checked += 1;

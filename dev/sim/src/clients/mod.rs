@@ -50,7 +50,7 @@ pub struct Cx<'a> {
     pub now: Time,
     pub prng: &'a mut Prng,
     pub partition_checks: &'a PartitionChecks,
-    pub rights: &'a guest::Rights,
+    pub acls: &'a guest::PublishedAcls,
     pub nodes: usize,
     /// Whether a disk was corrupted, so that a bad checksum is not a broker bug.
     pub has_rotted: bool,

@@ -51,7 +51,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
         .platforms
         .iter()
         .any(|name| Platform::find(name).is_ok());
-    for (kind, test, needs) in [
+    for (kind, test, requirement) in [
         ("chart", "command -v helm", "helm"),
         (
             "image",
@@ -67,7 +67,7 @@ fn check_prerequisites(options: &Options) -> Result<(), String> {
         let is_built = options.wants(kind) && (has_linux || kind == "chart");
         if is_built && package::output(test, &files::root()).is_err() {
             return Err(format!(
-                "the {kind} needs {needs}; --only selects other artifacts"
+                "the {kind} needs {requirement}; --only selects other artifacts"
             ));
         }
     }

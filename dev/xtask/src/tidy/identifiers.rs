@@ -49,7 +49,6 @@ const NAMES: &[(&str, &str)] = &[
 
 /// Banned words and names that are tolerated until their last use is renamed. The list may only shrink.
 const EXCEPTIONS: &[&str] = &[
-    "rights",
     "led",
     "gone",
     "room",
@@ -57,7 +56,6 @@ const EXCEPTIONS: &[&str] = &[
     "standing",
     "duties",
     "duty",
-    "amends",
     "surveyor",
     "aside",
     "chore",
@@ -76,7 +74,6 @@ const EXCEPTIONS: &[&str] = &[
     "most",
     "ends",
     "Then",
-    "Needs",
     "Took",
     "Home",
 ];

@@ -61,7 +61,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn checked(options: &Options) -> Result<(), String> {
     options.require(&["bootstrap-server"])?;
     if options.has("describe") {
-        needs_groups(options, "describe")?;
+        require_groups(options, "describe")?;
         if options.count_of(&["members", "offsets", "state", "topology"]) > 1 {
             return Err("Option [describe] takes at most one of these options: [members], [offsets], [state], [topology]".into());
         }
@@ -70,7 +70,7 @@ fn checked(options: &Options) -> Result<(), String> {
         }
     }
     if options.has("delete") {
-        needs_groups(options, "delete")?;
+        require_groups(options, "delete")?;
         if options.count_of(&["input-topic", "all-input-topics"]) > 0 {
             return Err("Kafka Streams does not support topic-specific offset deletion from a streams group.".into());
         }
@@ -104,7 +104,7 @@ fn checked(options: &Options) -> Result<(), String> {
     }
 }
 
-fn needs_groups(options: &Options, action: &str) -> Result<(), String> {
+fn require_groups(options: &Options, action: &str) -> Result<(), String> {
     match options.count_of(&["group", "all-groups"]) {
         0 => Err(format!(
             "Option [{action}] takes one of these options: [all-groups], [group]"
@@ -122,7 +122,7 @@ fn check_reset(options: &Options) -> Result<(), String> {
             return Err(text.into());
         }
     }
-    needs_groups(options, "reset-offsets")?;
+    require_groups(options, "reset-offsets")?;
     let mut strategies = STRATEGIES.iter();
     strategies.try_for_each(|strategy| options.exclude(strategy, &STRATEGIES))
 }

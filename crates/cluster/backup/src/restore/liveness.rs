@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_recent_or_damaged_heartbeat_needs_a_second_look() {
+    fn only_a_recent_or_damaged_heartbeat_is_checked_again() {
         let heartbeat = Some(Heartbeat {
             time: Timestamp(0),
             period: Duration::from_secs(1),

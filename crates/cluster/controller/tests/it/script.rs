@@ -1,7 +1,7 @@
 //! The commands of a transcript, one on each line, and the text of their results.
 
 mod replicas;
-mod rights;
+mod acls;
 mod security;
 
 use std::collections::BTreeMap;

@@ -56,7 +56,7 @@ impl Raft {
                     .filter(|check| check.token.is_some());
                 let change = role.change.iter().map(|change| change.until);
                 let change = change.chain(updates.map(|check| check.respond_at)).min();
-                let others = if role.needs_others() {
+                let others = if role.has_other_voters() {
                     role.check_quorum_at.min(role.begin_quorum_at)
                 } else {
                     Instant::NEVER
@@ -179,7 +179,7 @@ impl Raft {
         let Role::Leader(role) = &mut self.role else {
             return Ok(false);
         };
-        let gives_up = removed || (self.stopping && role.needs_others());
+        let gives_up = removed || (self.stopping && role.has_other_voters());
         if removed {
             reached("a leader that is no voter any more resigns");
         } else if !gives_up && role.lost_quorum(now.mono) {
@@ -193,7 +193,7 @@ impl Raft {
             self.resign(epoch, now, out)?;
             return Ok(true);
         }
-        if role.needs_others() && role.begin_quorum_at <= now.mono {
+        if role.has_other_voters() && role.begin_quorum_at <= now.mono {
             role.begin_quorum_sent(now.mono);
             self.send_begin_quorum(now, out);
         }

@@ -8,7 +8,7 @@
 mod clients;
 mod configs;
 mod password;
-mod rights;
+mod security;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -116,8 +116,8 @@ pub fn metadata(tree: &OldTree, options: &Options) -> Result<MigratedMetadata, V
     configs::take_topics(tree, &topics, options, &mut found);
     configs::take_brokers(tree, options, &mut found);
     clients::take(tree, &mut found);
-    rights::take_acls(tree, &mut found);
-    rights::take_tokens(tree, options, &mut found);
+    security::take_acls(tree, &mut found);
+    security::take_tokens(tree, options, &mut found);
     let next = producer_ids(tree);
     let next = found.or_stop(next).flatten().map(MetadataRecord::from);
     found.records.extend(next);

@@ -89,7 +89,7 @@ impl ConsumerGroups {
         write.after(After::Resolve(Resolve {
             group,
             regexes,
-            rights: context.rights.clone(),
+            authorizer: context.authorizer.clone(),
         }))
     }
 

@@ -38,7 +38,7 @@ fn stale(member: &ConsumerMember) -> ErrorCode {
 
 impl ConsumerGroup {
     fn committer(&self, commit: &Committing<'_>) -> Result<Committer<'_>, ErrorCode> {
-        if commit.needs_no_member(self.is_empty()) {
+        if commit.skips_member_validation(self.is_empty()) {
             return Ok(Committer::Any);
         }
         let request = commit.request;

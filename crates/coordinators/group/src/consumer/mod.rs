@@ -53,7 +53,7 @@ pub struct Resolve {
     regexes: BTreeSet<Str>,
     /// The permissions of the member whose request triggered this. As in Kafka, only topics that it may describe are
     /// matched.
-    rights: Option<Arc<dyn TopicAuthorizer>>,
+    authorizer: Option<Arc<dyn TopicAuthorizer>>,
 }
 
 /// The state that the consumer groups of one partition share.

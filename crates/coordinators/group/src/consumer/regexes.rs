@@ -111,8 +111,8 @@ impl ConsumerGroups {
             .filter(|regex| group.regexes.contains_key(*regex))
         {
             let mut topics = matching(regex, &names);
-            if let Some(rights) = &resolve.rights {
-                topics.retain(|topic| rights.may_describe(topic));
+            if let Some(authorizer) = &resolve.authorizer {
+                topics.retain(|topic| authorizer.may_describe(topic));
             }
             let new = Resolved {
                 topics: Arc::new(topics),

@@ -181,7 +181,7 @@ impl GroupShard {
         let streams = &self.streams;
         self.streaming.topics_changed(names, |id| {
             let group = streams.get(id);
-            group.is_none_or(|group| group.needs_any_of(names))
+            group.is_none_or(|group| group.uses_any_of(names))
         });
     }
 

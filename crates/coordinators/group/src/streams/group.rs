@@ -91,7 +91,7 @@ impl StreamsGroup {
     }
 
     /// Whether the topology reads, writes or creates any of these topics.
-    pub(crate) fn needs_any_of(&self, names: &[Str]) -> bool {
+    pub(crate) fn uses_any_of(&self, names: &[Str]) -> bool {
         let topology = self.topology.as_ref();
         topology.is_none_or(|topology| names.iter().any(|name| topology.topics.contains(name)))
     }

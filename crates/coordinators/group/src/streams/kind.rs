@@ -75,7 +75,7 @@ impl GroupKind for StreamsGroup {
     }
 
     fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode> {
-        if commit.needs_no_member(self.is_empty()) {
+        if commit.skips_member_validation(self.is_empty()) {
             return Ok(());
         }
         let request = commit.request;

@@ -226,7 +226,7 @@ impl World {
             api_version: version,
             client_id: Str::copy(client),
             client_host: [127, 0, 0, 1].into(),
-            rights: None,
+            authorizer: None,
         };
         let now = self.now();
         request

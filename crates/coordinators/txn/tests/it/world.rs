@@ -145,7 +145,7 @@ impl World {
             api_version: version,
             client_id: Str::EMPTY,
             client_host: [127, 0, 0, 1].into(),
-            rights: None,
+            authorizer: None,
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, token, context, now);

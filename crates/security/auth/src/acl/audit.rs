@@ -7,7 +7,7 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{Instant, LogLimit, NoRoom};
 use milena_protocol::AccessControlEntryRecord;
 
-use crate::rights::AccessRequest;
+use crate::authorizer::AccessRequest;
 
 /// The logger's name. Denials are logged at `INFO`, and allowed requests at `DEBUG`.
 macro_rules! logger {

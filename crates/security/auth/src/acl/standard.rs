@@ -9,7 +9,7 @@ use milena_base::acl::ResourceType;
 
 use super::audit::Audit;
 use super::index::{AclIndex, Acls, Rule};
-use crate::rights::AccessRequest;
+use crate::authorizer::AccessRequest;
 use crate::{Authorizer, Operation, Principal, Resource};
 
 /// The placeholder that Kafka uses to check access to an arbitrary topic.

@@ -9,7 +9,7 @@ use milena_protocol::add_partitions_to_txn_response::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::to_coordinator;
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use crate::view::View;
 use crate::view::topics::is_internal;
 
@@ -25,7 +25,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let refused = match caller.version() {
-        ..4 => client_rights(caller, &broker.view, &request),
+        ..4 => authorize_client(caller, &broker.view, &request),
         _ => {
             let needed = caller.need(Operation::ClusterAction, Resource::Cluster);
             needed.map_err(|code| AddPartitionsToTxnResponse {
@@ -35,13 +35,13 @@ pub(super) fn handle(
         }
     };
     match refused {
-        Ok(()) => to_coordinator(Post::Transactions, caller, request, Amends::default(), out),
+        Ok(()) => to_coordinator(Post::Transactions, caller, request, ResponseFilters::default(), out),
         Err(refused) => caller.respond(&refused),
     }
 }
 
 /// Either all topics are added or none. If one is unauthorized or unknown, the others are not attempted.
-fn client_rights(
+fn authorize_client(
     caller: &Caller,
     view: &View,
     request: &AddPartitionsToTxnRequest,

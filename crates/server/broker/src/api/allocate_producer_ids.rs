@@ -2,7 +2,7 @@
 
 use milena_protocol::AllocateProducerIdsRequest;
 
-use super::{Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, to_controller};
+use super::{Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, to_controller};
 
 pub(super) const API: Api = Api {
     on: On::Controllers,
@@ -15,6 +15,6 @@ pub(super) fn handle(
     request: AllocateProducerIdsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let needs = Needs::Cluster(Operation::ClusterAction);
-    to_controller(broker, caller, request, needs, out)
+    let required_acls = RequiredAcls::Cluster(Operation::ClusterAction);
+    to_controller(broker, caller, request, required_acls, out)
 }

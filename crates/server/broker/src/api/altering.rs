@@ -12,7 +12,7 @@ use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
 use milena_protocol::{ApiKey, Refuse, Str};
 
-use super::{Amends, Broker, Caller, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Broker, Caller, Operation, Outbox, Reply, Resource};
 use super::{controller_call, refuse_some};
 use crate::view::View;
 use crate::view::configs::own;
@@ -81,10 +81,10 @@ pub(super) fn alter<Q: Alteration>(
     broker: &Broker,
     caller: &Caller,
     mut request: Q,
-    last: Amends,
+    last: ResponseFilters,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     let from = broker.view.listener_kind(caller.listener);
     let right = |entry: &Q::Entry| match (Q::resource(entry), from) {
         // AlterConfigs does not support loggers, and returns that error without authorizing the client.
@@ -112,7 +112,7 @@ pub(super) fn alter<Q: Alteration>(
         Q::entries_mut,
         Q::results_mut,
         right,
-        &mut amends,
+        &mut filters,
     );
     let mut results = Vec::new();
     let entry = std::mem::take(request.entries_mut());
@@ -136,12 +136,12 @@ pub(super) fn alter<Q: Alteration>(
             None => request.entries_mut().push(entry),
         }
     }
-    amends.add(|response: &mut Q::Response| Q::results_mut(response).extend(results));
-    amends.extend(last);
+    filters.add(|response: &mut Q::Response| Q::results_mut(response).extend(results));
+    filters.extend(last);
     if request.entries_mut().is_empty() {
-        return caller.respond_filtered(Q::Response::default(), amends);
+        return caller.respond_filtered(Q::Response::default(), filters);
     }
-    let call = controller_call(&broker.view, caller, request, None, amends);
+    let call = controller_call(&broker.view, caller, request, None, filters);
     out.posts.push(broker.view.route(call));
     Reply::Parked
 }

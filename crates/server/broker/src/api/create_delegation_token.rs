@@ -5,7 +5,7 @@ use milena_base::ErrorCode;
 use milena_protocol::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, Str};
 
 use super::{
-    Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, controller_call,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, controller_call,
     may_request_tokens,
 };
 
@@ -33,7 +33,7 @@ pub(super) fn handle(
     if let Err(code) = right {
         return caller.respond(&refused(code, owner, caller));
     }
-    let call = controller_call(&broker.view, caller, request, None, Amends::default());
+    let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
     out.posts.push(broker.view.route(call));
     Reply::Parked
 }

@@ -4,7 +4,7 @@ use milena_controller::ControllerRequest;
 use milena_metadata::Image;
 use milena_protocol::CreatePartitionsRequest;
 
-use super::{Amends, Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource};
 use super::{refuse_some_of, to_controller};
 
 pub(super) const API: Api = Api {
@@ -18,10 +18,10 @@ pub(super) fn handle(
     request: CreatePartitionsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    to_controller(broker, caller, request, Needs::Each(rights), out)
+    to_controller(broker, caller, request, RequiredAcls::Each(authorize), out)
 }
 
-fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &mut Amends) {
+fn authorize(caller: &Caller, _: &Image, request: &mut ControllerRequest, filters: &mut ResponseFilters) {
     let ControllerRequest::CreatePartitions(request) = request else {
         return;
     };
@@ -31,6 +31,6 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
         |q| &mut q.topics,
         |a| &mut a.results,
         |topic| caller.need(Operation::Alter, Resource::Topic(&topic.name)),
-        amends,
+        filters,
     );
 }

@@ -10,7 +10,7 @@ use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::own_keys::take_from_new_topics;
-use super::{Amends, Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource};
 use super::{controller_call, refuse_some_of};
 use crate::events::controller_call::Then;
 use crate::view::View;
@@ -26,9 +26,9 @@ pub(super) fn handle(
     mut request: CreateTopicsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let amends = take_from_new_topics(broker, caller, &mut request);
-    let needs = Some(Needs::Each(rights));
-    let call = controller_call(&broker.view, caller, request, needs, amends);
+    let filters = take_from_new_topics(broker, caller, &mut request);
+    let required_acls = Some(RequiredAcls::Each(authorize));
+    let call = controller_call(&broker.view, caller, request, required_acls, filters);
     out.posts.push(broker.view.route(call));
     Reply::Parked
 }
@@ -42,13 +42,13 @@ pub(super) fn creation_right(caller: &Caller, topic: &str) -> Result<(), ErrorCo
     }
 }
 
-fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &mut Amends) {
+fn authorize(caller: &Caller, _: &Image, request: &mut ControllerRequest, filters: &mut ResponseFilters) {
     let ControllerRequest::CreateTopics(request) = request else {
         return;
     };
     if caller.authorizer.is_some() {
         let caller = caller.clone();
-        amends.add(move |response: &mut CreateTopicsResponse| {
+        filters.add(move |response: &mut CreateTopicsResponse| {
             response
                 .topics
                 .iter_mut()
@@ -61,10 +61,10 @@ fn rights(caller: &Caller, _: &Image, request: &mut ControllerRequest, amends: &
         |q| &mut q.topics,
         |a| &mut a.topics,
         |topic| creation_right(caller, &topic.name),
-        amends,
+        filters,
     );
     // Kafka uses a specific message here, which its tools print.
-    amends.add(|response: &mut CreateTopicsResponse| {
+    filters.add(|response: &mut CreateTopicsResponse| {
         let denied = ErrorCode::TopicAuthorizationFailed.code();
         for topic in response.topics.iter_mut().filter(|t| t.error_code == denied) {
             topic.error_message = Some("Authorization failed.".into());
@@ -98,8 +98,8 @@ pub(super) fn make_for(
         view,
         &caller,
         request,
-        Some(Needs::Each(rights)),
-        Amends::default(),
+        Some(RequiredAcls::Each(authorize)),
+        ResponseFilters::default(),
     );
     call.then = Some(then);
     out.posts.push(view.route(call));

@@ -4,7 +4,7 @@ use milena_controller::named_of;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -18,18 +18,18 @@ pub(super) fn handle(
     mut request: DeleteGroupsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     refuse_some(
         caller,
         &mut request,
         |q| &mut q.groups_names,
         |a| &mut a.results,
         |group| caller.need(Operation::Delete, Resource::Group(group)),
-        &mut amends,
+        &mut filters,
     );
     let by = caller.named();
-    amends.add(move |response: &mut DeleteGroupsResponse| log_deleted(response, &by));
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    filters.add(move |response: &mut DeleteGroupsResponse| log_deleted(response, &by));
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }
 
 fn log_deleted(response: &DeleteGroupsResponse, by: &str) {

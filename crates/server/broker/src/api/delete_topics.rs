@@ -5,7 +5,7 @@ use milena_controller::ControllerRequest;
 use milena_metadata::Image;
 use milena_protocol::DeleteTopicsRequest;
 
-use super::{Amends, Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource};
 use super::{refuse_some_of, to_controller};
 
 pub(super) const API: Api = Api {
@@ -19,10 +19,10 @@ pub(super) fn handle(
     request: DeleteTopicsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    to_controller(broker, caller, request, Needs::Each(rights), out)
+    to_controller(broker, caller, request, RequiredAcls::Each(authorize), out)
 }
 
-fn rights(caller: &Caller, image: &Image, request: &mut ControllerRequest, amends: &mut Amends) {
+fn authorize(caller: &Caller, image: &Image, request: &mut ControllerRequest, filters: &mut ResponseFilters) {
     let ControllerRequest::DeleteTopics(request) = request else {
         return;
     };
@@ -51,7 +51,7 @@ fn rights(caller: &Caller, image: &Image, request: &mut ControllerRequest, amend
                 .or(by_id)
                 .map_or(Ok(()), |name| right(name))
         },
-        amends,
+        filters,
     );
     refuse_some_of(
         caller,
@@ -59,6 +59,6 @@ fn rights(caller: &Caller, image: &Image, request: &mut ControllerRequest, amend
         |q| &mut q.topic_names,
         |a| &mut a.responses,
         |name| right(name),
-        amends,
+        filters,
     );
 }

@@ -12,7 +12,7 @@ use milena_protocol::{
     Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Str,
 };
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -26,7 +26,7 @@ pub(super) fn handle(
     mut request: DescribeShareGroupOffsetsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     // An unauthorized topic gets an error if the request names it. Otherwise it is omitted.
     let mut refused: BTreeMap<Str, Vec<ResponseTopic>> = BTreeMap::new();
     for group in &mut request.groups {
@@ -41,7 +41,7 @@ pub(super) fn handle(
             .extend(denied);
     }
     let describing = caller.clone();
-    amends.add(move |response: &mut DescribeShareGroupOffsetsResponse| {
+    filters.add(move |response: &mut DescribeShareGroupOffsetsResponse| {
         let groups = response.groups.iter_mut();
         for group in groups.filter(|group| group.error_code == 0) {
             // Every entry is filtered: a request can name a group twice, with and without topics.
@@ -59,9 +59,9 @@ pub(super) fn handle(
         |q| &mut q.groups,
         |a| &mut a.groups,
         |group| caller.need(Operation::Describe, Resource::Group(&group.group_id)),
-        &mut amends,
+        &mut filters,
     );
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }
 
 fn unseen(topic: RequestTopic) -> ResponseTopic {

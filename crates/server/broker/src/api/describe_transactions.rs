@@ -3,7 +3,7 @@
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -17,9 +17,9 @@ pub(super) fn handle(
     mut request: DescribeTransactionsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     let describing = caller.clone();
-    amends.add(move |response: &mut DescribeTransactionsResponse| {
+    filters.add(move |response: &mut DescribeTransactionsResponse| {
         for transaction in &mut response.transaction_states {
             transaction
                 .topics
@@ -32,7 +32,7 @@ pub(super) fn handle(
         |q| &mut q.transactional_ids,
         |a| &mut a.transaction_states,
         |id| caller.need(Operation::Describe, Resource::TransactionalId(id)),
-        &mut amends,
+        &mut filters,
     );
-    to_coordinator(Post::Transactions, caller, request, amends, out)
+    to_coordinator(Post::Transactions, caller, request, filters, out)
 }

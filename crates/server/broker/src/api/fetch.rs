@@ -36,7 +36,7 @@ use crate::waiting::Waiting;
 use crate::waiting::expedite::wait_after;
 use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
 use crate::waiting::sessions::{
-    RequestedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
+    RequestedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchAuthState, Looked, NextRead,
     SessionOwner,
 };
 
@@ -69,7 +69,7 @@ pub(super) fn handle(
     };
     let reader = Reader::of(&broker.view.settings, caller, &request);
     if let Some(authorizer) = &caller.authorizer {
-        context.authorize_by(FetchRights {
+        context.authorize_by(FetchAuthState {
             host: caller.host,
             is_follower: out.is_follower_fetch,
             revision: authorizer.revision(),

@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{Refuse, Str};
 
-use super::{Amends, Caller, Operation, Resource, refuse_some, refuse_some_by};
+use super::{ResponseFilters, Caller, Operation, Resource, refuse_some, refuse_some_by};
 
 /// Kafka's message for a group that is hidden because of its topics.
 pub(super) const UNSEEN_TOPICS: &str =
@@ -32,10 +32,10 @@ pub(super) fn authorize_describe<Q: Refuse, G: Described>(
     request: &mut Q,
     ids: fn(&mut Q) -> &mut Vec<Str>,
     groups: fn(&mut Q::Response) -> &mut Vec<G>,
-) -> Amends {
-    let mut amends = Amends::default();
+) -> ResponseFilters {
+    let mut filters = ResponseFilters::default();
     let describing = caller.clone();
-    amends.add(move |response: &mut Q::Response| {
+    filters.add(move |response: &mut Q::Response| {
         for group in groups(response) {
             if !group.topics().all(|topic| describing.may_describe(topic)) {
                 group.hide();
@@ -45,8 +45,8 @@ pub(super) fn authorize_describe<Q: Refuse, G: Described>(
         }
     });
     let allowed = |id: &Str| caller.need(Operation::Describe, Resource::Group(id));
-    refuse_some(caller, request, ids, groups, allowed, &mut amends);
-    amends
+    refuse_some(caller, request, ids, groups, allowed, &mut filters);
+    filters
 }
 
 /// Authorizes a request that alters or deletes a group's offsets. It needs an operation on the group, and `READ` on
@@ -59,9 +59,9 @@ pub(super) fn authorize_offset_change<Q: Refuse, T, A: Send + Sync + 'static>(
     name: fn(&T) -> &Str,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     refusal: fn(Q, ErrorCode) -> Q::Response,
-) -> Result<Amends, ErrorCode> {
+) -> Result<ResponseFilters, ErrorCode> {
     caller.need(operation, Resource::Group(group))?;
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     let allowed = |topic: &T| caller.need(Operation::Read, Resource::Topic(name(topic)));
     refuse_some_by(
         caller,
@@ -70,7 +70,7 @@ pub(super) fn authorize_offset_change<Q: Refuse, T, A: Send + Sync + 'static>(
         results,
         refusal,
         allowed,
-        &mut amends,
+        &mut filters,
     );
-    Ok(amends)
+    Ok(filters)
 }

@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;
 
 use super::ways::client_request;
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
 
@@ -43,7 +43,7 @@ pub(super) fn handle(
         }
         return Reply::Parked;
     }
-    let request = client_request(caller, request, Amends::default());
+    let request = client_request(caller, request, ResponseFilters::default());
     out.post(TxnEvent::Start(request));
     Reply::Parked
 }

@@ -3,7 +3,7 @@
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse};
 
 use super::{
-    Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -18,13 +18,13 @@ pub(super) fn handle(
     request: ListGroupsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     if !caller.may(Operation::Describe, Resource::Cluster) {
         let caller = caller.clone();
-        amends.add(move |response: &mut ListGroupsResponse| {
+        filters.add(move |response: &mut ListGroupsResponse| {
             let sees = |group: &str| caller.may(Operation::Describe, Resource::Group(group));
             response.groups.retain(|group| sees(&group.group_id));
         });
     }
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }

@@ -3,7 +3,7 @@
 use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse};
 
 use super::{
-    Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -18,15 +18,15 @@ pub(super) fn handle(
     request: ListTransactionsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     if caller.authorizer.is_some() {
         let caller = caller.clone();
-        amends.add(move |response: &mut ListTransactionsResponse| {
+        filters.add(move |response: &mut ListTransactionsResponse| {
             let sees = |id: &str| caller.may(Operation::Describe, Resource::TransactionalId(id));
             response
                 .transaction_states
                 .retain(|state| sees(&state.transactional_id));
         });
     }
-    to_coordinator(Post::Transactions, caller, request, amends, out)
+    to_coordinator(Post::Transactions, caller, request, filters, out)
 }

@@ -105,8 +105,8 @@ use milena_connection::Incoming;
 use milena_protocol::{ApiKey, Message};
 
 use crate::broker::Broker;
-use crate::events::controller_call::Needs;
-use crate::events::caller::{Amends, Caller, Operation, Resource};
+use crate::events::controller_call::RequiredAcls;
+use crate::events::caller::{ResponseFilters, Caller, Operation, Resource};
 use crate::events::mailbox::Post;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;

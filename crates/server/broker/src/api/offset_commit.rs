@@ -3,7 +3,7 @@
 
 use milena_protocol::OffsetCommitRequest;
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{refuse_some, to_coordinator, topic_right};
 
 pub(super) const API: Api = Api {
@@ -20,7 +20,7 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.refuse(&request, code);
     }
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     refuse_some(
         caller,
         &mut request,
@@ -30,7 +30,7 @@ pub(super) fn handle(
             let named = (&topic.name, topic.topic_id);
             topic_right(caller, &broker.view, Operation::Read, named)
         },
-        &mut amends,
+        &mut filters,
     );
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }

@@ -32,12 +32,12 @@ pub(super) fn handle(
         |a| &mut a.topics,
         refused,
     );
-    let mut amends = match authorized {
-        Ok(amends) => amends,
+    let mut filters = match authorized {
+        Ok(filters) => filters,
         Err(code) => return caller.refuse(&request, code),
     };
-    amends.add(move |response: &mut OffsetDeleteResponse| log_deleted(&group, response, &by));
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    filters.add(move |response: &mut OffsetDeleteResponse| log_deleted(&group, response, &by));
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }
 
 fn log_deleted(group: &str, response: &OffsetDeleteResponse, by: &str) {

@@ -11,7 +11,7 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
 use super::{to_coordinator, topic_right};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
@@ -27,7 +27,7 @@ pub(super) fn handle(
     mut request: OffsetFetchRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     if caller.authorizer.is_some() {
         let need = |group: &str| caller.need(Operation::Describe, Resource::Group(group));
         if caller.version() < 8
@@ -48,16 +48,16 @@ pub(super) fn handle(
         let whole: BTreeSet<Str> = whole.map(|group| group.group_id.clone()).collect();
         let requests_all = request.topics.is_none();
         let (view, caller) = (broker.view.clone(), caller.clone());
-        amends.add(move |response: &mut OffsetFetchResponse| {
+        filters.add(move |response: &mut OffsetFetchResponse| {
             hide_topics(&view, &caller, response, requests_all, &whole);
             response.groups.extend(hidden);
         });
     }
     if request.include_lag_history {
         let (broker, now) = (broker.clone(), caller.now);
-        amends.add_with(move |response, out| add_lag_history(&broker, response, now, out));
+        filters.add_with(move |response, out| add_lag_history(&broker, response, now, out));
     }
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }
 
 /// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic

@@ -22,7 +22,7 @@ use milena_protocol::{
 };
 
 use super::altering::right;
-use super::{Amends, Caller, Operation, Resource};
+use super::{ResponseFilters, Caller, Operation, Resource};
 use crate::view::View;
 use crate::view::configs::{Own, own};
 use crate::view::loggers::Refusal;
@@ -47,8 +47,8 @@ pub(super) fn redirect(
     view: &View,
     caller: &Caller,
     request: &mut IncrementalAlterConfigsRequest,
-) -> Amends {
-    let mut amends = Amends::default();
+) -> ResponseFilters {
+    let mut filters = ResponseFilters::default();
     let mut moved = Vec::new();
     let mut redirected = OwnKeyResources::new();
     let image = view.image();
@@ -87,7 +87,7 @@ pub(super) fn redirect(
         redirected.insert(name, has_more);
     }
     if redirected.is_empty() {
-        return amends;
+        return filters;
     }
     if !moved.is_empty() {
         moved.extend(of_deleted_topics(&image));
@@ -98,10 +98,10 @@ pub(super) fn redirect(
     };
     request.resources.retain(is_forwarded);
     let is_added = add_to_all_brokers(request, moved);
-    amends.add(move |response: &mut IncrementalAlterConfigsResponse| {
+    filters.add(move |response: &mut IncrementalAlterConfigsResponse| {
         copy_results_to_owners(response, redirected, is_added);
     });
-    amends
+    filters
 }
 
 /// Whether the caller may see why a change was rejected. The reason reveals whether a topic exists, and its kind.
@@ -276,7 +276,7 @@ fn copy_results_to_owners(
 
 /// AlterConfigs replaces all configs of a resource, usually with values that the client read earlier, including
 /// Milena-specific ones. Those are left unchanged.
-pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigsRequest) -> Amends {
+pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigsRequest) -> ResponseFilters {
     let image = view.image();
     let mut refused = Vec::new();
     request.resources.retain_mut(|resource| {
@@ -313,11 +313,11 @@ pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigs
         });
         false
     });
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     if !refused.is_empty() {
-        amends.add(|response: &mut AlterConfigsResponse| response.responses.extend(refused));
+        filters.add(|response: &mut AlterConfigsResponse| response.responses.extend(refused));
     }
-    amends
+    filters
 }
 
 /// The Milena-specific configs that are set for a group or topic.

@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 use milena_protocol::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-use super::{Amends, Api, Broker, Caller, On, Outbox, Reply, controller_call, may_request_tokens};
+use super::{ResponseFilters, Api, Broker, Caller, On, Outbox, Reply, controller_call, may_request_tokens};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -23,7 +23,7 @@ pub(super) fn handle(
             ..RenewDelegationTokenResponse::default()
         });
     }
-    let call = controller_call(&broker.view, caller, request, None, Amends::default());
+    let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
     out.posts.push(broker.view.route(call));
     Reply::Parked
 }

@@ -19,14 +19,14 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let with_operations = request.include_authorized_operations;
-    let amends = authorize_describe(
+    let filters = authorize_describe(
         caller,
         with_operations,
         &mut request,
         |q| &mut q.group_ids,
         |a| &mut a.groups,
     );
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }
 
 impl Described for DescribedGroup {

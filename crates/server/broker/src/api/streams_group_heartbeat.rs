@@ -14,7 +14,7 @@ use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHea
 use super::create_topics::{creation_right, make_for};
 use super::kept_back::warn_if_disabled;
 use super::{
-    Amends, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
 };
 use crate::events::controller_call::Then;
 use crate::view::auto_create::creation_of;
@@ -50,12 +50,12 @@ pub(super) fn handle(
         });
     }
     warn_if_disabled(broker, &WARNED, "a streams group", &request.group_id);
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     let (view, client) = (broker.view.clone(), caller.clone());
-    amends.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {
+    filters.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {
         make_missing(&view, &client, heartbeat, out);
     });
-    to_coordinator(Post::Groups, caller, request, amends, out)
+    to_coordinator(Post::Groups, caller, request, filters, out)
 }
 
 /// Checks that the topology names only valid, non-internal topics that the client may describe.

@@ -9,7 +9,7 @@ use milena_protocol::{Refuse, TxnOffsetCommitRequest};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
 use super::ways::client_request;
-use super::{Amends, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use super::{refuse_some, topic_right};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
@@ -33,7 +33,7 @@ pub(super) fn handle(
     if let Err(code) = right.and_then(|()| caller.need(Operation::Read, group)) {
         return caller.refuse(&request, code);
     }
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     refuse_some(
         caller,
         &mut request,
@@ -43,7 +43,7 @@ pub(super) fn handle(
             let named = (&topic.name, topic.topic_id);
             topic_right(caller, &broker.view, Operation::Read, named)
         },
-        &mut amends,
+        &mut filters,
     );
     let support = Support::of_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
@@ -59,7 +59,7 @@ pub(super) fn handle(
         request.producer_id,
         request.producer_epoch,
     );
-    let commit = client_request(caller, request, amends);
+    let commit = client_request(caller, request, filters);
     match verification {
         Ok(Verification::Required(guard)) => out.post(TxnEvent::Verify(Box::new(VerificationRequest {
             transactional_id,
@@ -115,7 +115,7 @@ impl AwaitsVerification for HeldCommit {
             Some(error) => error,
         };
         let mut response = commit.request.refusal(error);
-        commit.amends.apply(&mut response, out);
+        commit.filters.apply(&mut response, out);
         out.reply(commit.caller.to, &response);
     }
 }

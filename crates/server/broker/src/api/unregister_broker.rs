@@ -2,7 +2,7 @@
 
 use milena_protocol::UnregisterBrokerRequest;
 
-use super::{Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, to_controller};
+use super::{Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, to_controller};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -15,6 +15,6 @@ pub(super) fn handle(
     request: UnregisterBrokerRequest,
     out: &mut Outbox,
 ) -> Reply {
-    let needs = Needs::Cluster(Operation::Alter);
-    to_controller(broker, caller, request, needs, out)
+    let required_acls = RequiredAcls::Cluster(Operation::Alter);
+    to_controller(broker, caller, request, required_acls, out)
 }

@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Api, Broker, Caller, Needs, On, Operation, Outbox, Reply, Resource, to_controller};
+use super::{Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource, to_controller};
 
 pub(super) const API: Api = Api {
     on: On::Both,
@@ -37,8 +37,8 @@ pub(super) fn handle(
             ..UpdateFeaturesResponse::default()
         });
     }
-    let needs = Needs::Cluster(Operation::Alter);
-    to_controller(broker, caller, request, needs, out)
+    let required_acls = RequiredAcls::Cluster(Operation::Alter);
+    to_controller(broker, caller, request, required_acls, out)
 }
 
 /// The first requested feature that is blocked until the migration is finalized.

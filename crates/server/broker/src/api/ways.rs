@@ -12,8 +12,8 @@ use milena_share::ShareShard;
 
 use super::is_quick;
 use crate::broker::Broker;
-use crate::events::controller_call::{ControllerCall, Client, Needs, QuorumRequest};
-use crate::events::caller::{Amends, Caller, ClientRequest, Operation, Resource};
+use crate::events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest};
+use crate::events::caller::{ResponseFilters, Caller, ClientRequest, Operation, Resource};
 use crate::events::coordinators::{CoordinatorEvent, Kind};
 use crate::events::mailbox::Post;
 use crate::events::reply::{Outbox, Reply};
@@ -21,11 +21,11 @@ use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 /// Wraps a client request for a mailbox.
-pub(super) fn client_request<R>(caller: &Caller, request: R, amends: Amends) -> Box<ClientRequest<R>> {
+pub(super) fn client_request<R>(caller: &Caller, request: R, filters: ResponseFilters) -> Box<ClientRequest<R>> {
     Box::new(ClientRequest {
         caller: caller.clone(),
         request,
-        amends,
+        filters,
         quick: is_quick(caller.to.api),
     })
 }
@@ -35,10 +35,10 @@ pub(super) fn to_coordinator<K: Kind>(
     mailbox: fn(CoordinatorEvent<K>) -> Post,
     caller: &Caller,
     request: impl coordinator::Request<K::Shard>,
-    amends: Amends,
+    filters: ResponseFilters,
     out: &mut Outbox,
 ) -> Reply {
-    let request = CoordinatorEvent::Request(client_request(caller, request, amends));
+    let request = CoordinatorEvent::Request(client_request(caller, request, filters));
     out.posts.push(mailbox(request));
     Reply::Parked
 }
@@ -50,7 +50,7 @@ pub(super) fn to_share_state(
     out: &mut Outbox,
 ) -> Reply {
     match caller.need(Operation::ClusterAction, Resource::Cluster) {
-        Ok(()) => to_coordinator(Post::ShareState, caller, request, Amends::default(), out),
+        Ok(()) => to_coordinator(Post::ShareState, caller, request, ResponseFilters::default(), out),
         Err(code) => caller.refuse(&request, code),
     }
 }
@@ -60,27 +60,27 @@ pub(super) fn to_controller(
     broker: &Broker,
     caller: &Caller,
     request: impl Into<ControllerRequest>,
-    needs: Needs,
+    required_acls: RequiredAcls,
     out: &mut Outbox,
 ) -> Reply {
     let call = controller_call(
         &broker.view,
         caller,
         request,
-        Some(needs),
-        Amends::default(),
+        Some(required_acls),
+        ResponseFilters::default(),
     );
     out.posts.push(broker.view.route(call));
     Reply::Parked
 }
 
-/// Builds a controller request for a client. `needs` lists the permissions that the final node must check.
+/// Builds a controller request for a client. `required_acls` lists the permissions that the final node must check.
 pub(super) fn controller_call(
     view: &View,
     caller: &Caller,
     request: impl Into<ControllerRequest>,
-    needs: Option<Needs>,
-    amends: Amends,
+    required_acls: Option<RequiredAcls>,
+    filters: ResponseFilters,
 ) -> Box<ControllerCall> {
     let context = RequestContext {
         version: caller.version(),
@@ -91,7 +91,7 @@ pub(super) fn controller_call(
         earlier_hung_up: false,
     };
     let request = QuorumRequest::Controller(Box::new(request.into()), context);
-    new_call(view, caller, request, needs, amends)
+    new_call(view, caller, request, required_acls, filters)
 }
 
 /// Routes a request to the local quorum replica or to the quorum leader.
@@ -99,11 +99,11 @@ pub(super) fn to_quorum(
     broker: &Broker,
     caller: &Caller,
     request: RaftRequest,
-    needs: Operation,
+    operation: Operation,
     out: &mut Outbox,
 ) -> Reply {
-    let (request, needs) = (QuorumRequest::Quorum(request), Needs::Cluster(needs));
-    let call = new_call(&broker.view, caller, request, Some(needs), Amends::default());
+    let (request, operation) = (QuorumRequest::Quorum(request), RequiredAcls::Cluster(operation));
+    let call = new_call(&broker.view, caller, request, Some(operation), ResponseFilters::default());
     out.posts.push(broker.view.route(call));
     Reply::Parked
 }
@@ -113,15 +113,15 @@ fn new_call(
     view: &View,
     caller: &Caller,
     request: QuorumRequest,
-    needs: Option<Needs>,
-    amends: Amends,
+    required_acls: Option<RequiredAcls>,
+    filters: ResponseFilters,
 ) -> Box<ControllerCall> {
     Box::new(ControllerCall {
         request,
         client: Some(Client {
             caller: caller.clone(),
-            needs,
-            amends,
+            required_acls,
+            filters,
         }),
         then: None,
         travels: comes_by_broker(view, caller),
@@ -170,10 +170,10 @@ pub(super) fn refuse_some<Q: Refuse, I, A: Send + Sync + 'static>(
     entries: fn(&mut Q) -> &mut Vec<I>,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
-    amends: &mut Amends,
+    filters: &mut ResponseFilters,
 ) {
     let refusal = |request: Q, code| request.refusal(code);
-    refuse_some_by(caller, request, entries, results, refusal, right, amends);
+    refuse_some_by(caller, request, entries, results, refusal, right, filters);
 }
 
 /// Like `refuse_some`, for requests that the controller handles.
@@ -183,7 +183,7 @@ pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
     entries: fn(&mut Q) -> &mut Vec<I>,
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
-    amends: &mut Amends,
+    filters: &mut ResponseFilters,
 ) where
     Q: Request + Into<ControllerRequest>,
     Q::Response: TryFrom<ControllerResponse>,
@@ -192,7 +192,7 @@ pub(super) fn refuse_some_of<Q, I, A: Send + Sync + 'static>(
         let refused = request.into().refused(code, caller.version());
         Q::Response::try_from(refused).unwrap_or_default()
     };
-    refuse_some_by(caller, request, entries, results, refusal, right, amends);
+    refuse_some_by(caller, request, entries, results, refusal, right, filters);
 }
 
 /// Like `refuse_some`, with an API-specific error response.
@@ -203,7 +203,7 @@ pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
     results: fn(&mut Q::Response) -> &mut Vec<A>,
     refusal: impl Fn(Q, ErrorCode) -> Q::Response,
     right: impl Fn(&I) -> Result<(), ErrorCode>,
-    amends: &mut Amends,
+    filters: &mut ResponseFilters,
 ) {
     if caller.authorizer.is_none() {
         return;
@@ -219,5 +219,5 @@ pub(super) fn refuse_some_by<Q: Request, I, A: Send + Sync + 'static>(
             }
         }
     }
-    amends.add(move |response: &mut Q::Response| results(response).extend(refused));
+    filters.add(move |response: &mut Q::Response| results(response).extend(refused));
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
-use crate::events::caller::{Amends, ClientRequest};
+use crate::events::caller::{ResponseFilters, ClientRequest};
 use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, ToCoordinator};
 
 impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let to = self.caller.to;
-        dispatch_request::<K, R>(*self, |amends| RespondTo::Client(to, amends), dispatcher, now);
+        dispatch_request::<K, R>(*self, |filters| RespondTo::Client(to, filters), dispatcher, now);
     }
 
     fn is_quick(&self) -> bool {
@@ -26,7 +26,7 @@ impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
 /// `to` holds the destination of the response and the changes to apply to it.
 pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
     request: ClientRequest<R>,
-    to: impl FnOnce(Amends) -> RespondTo<K::Requester>,
+    to: impl FnOnce(ResponseFilters) -> RespondTo<K::Requester>,
     dispatcher: &mut DispatcherOf<K>,
     now: Now,
 ) {
@@ -35,10 +35,10 @@ pub(crate) fn dispatch_request<K: Kind, R: Request<K::Shard>>(
         api_version: caller.version(),
         client_id: caller.client_id.take().unwrap_or_default(),
         client_host: caller.host,
-        rights: match caller.authorizer {
+        authorizer: match caller.authorizer {
             Some(_) => Some(Arc::new(caller) as Arc<dyn TopicAuthorizer>),
             None => None,
         },
     };
-    request.request.dispatch(dispatcher, to(request.amends), context, now);
+    request.request.dispatch(dispatcher, to(request.filters), context, now);
 }

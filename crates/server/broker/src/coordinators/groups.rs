@@ -266,7 +266,7 @@ impl Duties for GroupDuties {
                     return out.post(GroupsEvent::TxnOffsetCommit { commit, txn_check });
                 }
                 self.txn_check.insert(producer, (to, txn_check));
-                let to = |amends| RespondTo::Other(GroupsRequester::Producer(to, amends, producer));
+                let to = |filters| RespondTo::Other(GroupsRequester::Producer(to, filters, producer));
                 client_requests::dispatch_request::<GroupsKind, _>(*commit, to, dispatcher, now);
             }
             GroupsEvent::EndTransaction {
@@ -322,12 +322,12 @@ impl Duties for GroupDuties {
 
     fn on_response(&mut self, to: GroupsRequester, response: Box<dyn Response>, _: Now, out: &mut Outbox) {
         match to {
-            GroupsRequester::Producer(to, amends, producer) => {
+            GroupsRequester::Producer(to, filters, producer) => {
                 let is_its = |(of, _): &(ReplyTo, TransactionCheck)| *of == to;
                 if self.txn_check.get(&producer).is_some_and(is_its) {
                     self.txn_check.remove(&producer);
                 }
-                coordinators::respond(to, amends, response, out);
+                coordinators::respond(to, filters, response, out);
             }
             GroupsRequester::Marker(_) => {
                 unreachable!("a marker's only response is that it was written")

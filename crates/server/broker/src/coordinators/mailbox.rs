@@ -146,12 +146,12 @@ impl<D: Duties> Coordinator<D> {
                     self.log.load(D::CONTENT, shard, epoch, take);
                 }
                 Effect::Respond { to, response } => match to {
-                    RespondTo::Client(to, amends) => coordinators::respond(to, amends, response, out),
+                    RespondTo::Client(to, filters) => coordinators::respond(to, filters, response, out),
                     RespondTo::Other(requester) => duties.on_response(requester, response, now, out),
                 },
                 Effect::LargeResponse { to, response } => match to {
-                    RespondTo::Client(to, amends) => {
-                        let large = Large { to, amends, response };
+                    RespondTo::Client(to, filters) => {
+                        let large = Large { to, filters, response };
                         out.posts.push(Post::Large(Box::new(large)));
                     }
                     RespondTo::Other(requester) => duties.on_response(requester, response.make(), now, out),

@@ -163,10 +163,10 @@ impl Caller {
         self.to.respond(body, Vec::new())
     }
 
-    /// Applies `amends` and responds immediately.
-    pub(crate) fn respond_filtered<M: Message>(&self, mut body: M, amends: Amends) -> Reply {
+    /// Applies `filters` and responds immediately.
+    pub(crate) fn respond_filtered<M: Message>(&self, mut body: M, filters: ResponseFilters) -> Reply {
         // Only responses from mailboxes trigger further effects, so the outbox is discarded.
-        amends.apply(&mut body, &mut Outbox::default());
+        filters.apply(&mut body, &mut Outbox::default());
         self.respond(&body)
     }
 
@@ -215,15 +215,15 @@ type Amend = Box<dyn FnOnce(&mut dyn Any, &mut Outbox) + Send + Sync>;
 /// Changes applied to a mailbox's response before it is sent. They add errors for rejected resources and remove
 /// resources that the client may not see.
 #[derive(Default)]
-pub struct Amends(Vec<Amend>);
+pub struct ResponseFilters(Vec<Amend>);
 
-impl fmt::Debug for Amends {
+impl fmt::Debug for ResponseFilters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} amends", self.0.len())
     }
 }
 
-impl Amends {
+impl ResponseFilters {
     pub(crate) fn add<M: 'static>(&mut self, amend: impl FnOnce(&mut M) + Send + Sync + 'static) {
         self.add_with(|response, _| amend(response));
     }
@@ -241,7 +241,7 @@ impl Amends {
     }
 
     /// Appends `others`, which are applied after the existing changes.
-    pub(crate) fn extend(&mut self, others: Amends) {
+    pub(crate) fn extend(&mut self, others: ResponseFilters) {
         self.0.extend(others.0);
     }
 
@@ -259,7 +259,7 @@ impl Amends {
 pub struct ClientRequest<R> {
     pub caller: Caller,
     pub request: R,
-    pub amends: Amends,
+    pub filters: ResponseFilters,
     /// Whether the request takes about as long as an append, so that the network thread may step the mailbox itself.
     pub quick: bool,
 }

@@ -13,7 +13,7 @@ use milena_protocol::{
 };
 use milena_raft::RaftRequest;
 
-use super::caller::{Amends, Caller, Operation, Resource};
+use super::caller::{ResponseFilters, Caller, Operation, Resource};
 use super::peers::PeerRequest;
 use super::reply::{Outbox, ReplyTo};
 
@@ -24,19 +24,19 @@ pub trait Then: fmt::Debug + Send + Sync {
 
 /// The permissions that a client needs for a controller request.
 #[derive(Clone, Copy)]
-pub enum Needs {
+pub enum RequiredAcls {
     /// One operation on the cluster, for the whole request.
     Cluster(Operation),
     /// A permission for each resource in the request. Unauthorized resources are removed from the request and get an
     /// error in the response.
-    Each(fn(&Caller, &Image, &mut ControllerRequest, &mut Amends)),
+    Each(fn(&Caller, &Image, &mut ControllerRequest, &mut ResponseFilters)),
 }
 
-impl fmt::Debug for Needs {
+impl fmt::Debug for RequiredAcls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Needs::Cluster(operation) => write!(f, "{operation:?} on the cluster"),
-            Needs::Each(_) => f.write_str("a right for each"),
+            RequiredAcls::Cluster(operation) => write!(f, "{operation:?} on the cluster"),
+            RequiredAcls::Each(_) => f.write_str("a right for each"),
         }
     }
 }
@@ -46,8 +46,8 @@ impl fmt::Debug for Needs {
 pub struct Client {
     pub caller: Caller,
     /// `None` once the request has been authorized.
-    pub needs: Option<Needs>,
-    pub amends: Amends,
+    pub required_acls: Option<RequiredAcls>,
+    pub filters: ResponseFilters,
 }
 
 /// The request payload.
@@ -136,12 +136,12 @@ impl ControllerCall {
         let Some(client) = &mut self.client else {
             return Ok(());
         };
-        match (client.needs.take(), &mut self.request) {
-            (Some(Needs::Cluster(operation)), _) => {
+        match (client.required_acls.take(), &mut self.request) {
+            (Some(RequiredAcls::Cluster(operation)), _) => {
                 client.caller.need(operation, Resource::Cluster)
             }
-            (Some(Needs::Each(look)), QuorumRequest::Controller(request, _)) => {
-                look(&client.caller, image, request, &mut client.amends);
+            (Some(RequiredAcls::Each(look)), QuorumRequest::Controller(request, _)) => {
+                look(&client.caller, image, request, &mut client.filters);
                 Ok(())
             }
             _ => Ok(()),
@@ -153,7 +153,7 @@ impl ControllerCall {
         if let Some(then) = self.then {
             then.on_response(response, out);
         } else if let Some(client) = self.client {
-            client.amends.apply(response.body(), out);
+            client.filters.apply(response.body(), out);
             let to = client.caller.to;
             let response = to.throttled(&response, ControllerResponse::set_throttle_time_ms);
             let reply = to.respond_with(|w| response.encode(w, to.version));

@@ -11,7 +11,7 @@ use milena_protocol::{Request, Str, TxnOffsetCommitRequest};
 use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
-use super::caller::{Amends, ClientRequest};
+use super::caller::{ResponseFilters, ClientRequest};
 use super::peers::{Requester, Lane, PeerResponse};
 use super::reply::{Outbox, ReplyTo};
 use super::survey::SeenGroups;
@@ -33,7 +33,7 @@ pub type DispatcherOf<K> = Dispatcher<<K as Kind>::Shard, RespondTo<<K as Kind>:
 #[derive(Debug)]
 pub enum RespondTo<A> {
     /// A client, and the changes to apply to its response.
-    Client(ReplyTo, Amends),
+    Client(ReplyTo, ResponseFilters),
     Other(A),
 }
 
@@ -127,7 +127,7 @@ impl Kind for GroupsKind {
 #[derive(Debug)]
 pub enum GroupsRequester {
     /// A producer that commits offsets in a transaction, with the offsets partition and the producer id.
-    Producer(ReplyTo, Amends, (i32, i64)),
+    Producer(ReplyTo, ResponseFilters, (i32, i64)),
     Marker(Box<dyn MarkerCallback>),
     /// A survey of share group progress.
     Survey,
@@ -222,20 +222,20 @@ pub enum TxnEvent {
 #[derive(Debug)]
 pub struct Large {
     pub(crate) to: ReplyTo,
-    pub(crate) amends: Amends,
+    pub(crate) filters: ResponseFilters,
     pub(crate) response: LargeResponse,
 }
 
 impl Large {
     pub fn send(self, out: &mut Outbox) {
-        respond(self.to, self.amends, self.response.make(), out);
+        respond(self.to, self.filters, self.response.make(), out);
     }
 }
 
 /// Sends a coordinator's response.
-pub(crate) fn respond(to: ReplyTo, amends: Amends, mut response: Box<dyn Response>, out: &mut Outbox) {
+pub(crate) fn respond(to: ReplyTo, filters: ResponseFilters, mut response: Box<dyn Response>, out: &mut Outbox) {
     let any: &mut dyn Any = &mut *response;
-    amends.apply(any, out);
+    filters.apply(any, out);
     out.replies.push((to, to.respond_dyn(&mut *response)));
 }
 

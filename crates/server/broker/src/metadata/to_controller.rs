@@ -166,7 +166,7 @@ impl ToController {
         out: &mut Outbox,
     ) {
         if let (Some(client), None) = (&call.client, &call.then)
-            && client.amends.is_empty()
+            && client.filters.is_empty()
             && client.caller.to.throttle_time_ms == 0
             && !may_hold_back(call.request.api())
         {

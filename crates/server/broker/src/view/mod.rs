@@ -12,7 +12,7 @@ mod logins;
 pub(crate) mod peer_logins;
 pub(crate) mod quotas;
 pub(crate) mod remembered;
-mod rights;
+mod acls;
 pub(crate) mod settings;
 pub(crate) mod threads;
 pub(crate) mod topic_rules;
@@ -74,7 +74,7 @@ pub struct View {
 
 impl View {
     pub(crate) fn new(settings: Settings, config: NodeConfig) -> View {
-        let authorizer = rights::authorizer(&config);
+        let authorizer = acls::authorizer(&config);
         let striped_authorizer = authorizer.clone().map(|authorizer| {
             let authorizer: Arc<dyn Authorizer> = authorizer;
             StripedArc::stripes(authorizer)

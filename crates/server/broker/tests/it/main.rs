@@ -18,11 +18,11 @@ mod quotas;
 #[allow(dead_code)]
 #[path = "../../../../cluster/node-dirs/tests/it/replica.rs"]
 mod replica;
-mod rights;
-mod rights_matrix;
+mod permissions;
+mod permission_matrix;
 /// `interop` asks the same of Apache Kafka, and needs some more of it.
 #[allow(dead_code, unused_imports)]
-mod rights_table;
+mod permission_table;
 mod shards;
 mod shares;
 mod start;

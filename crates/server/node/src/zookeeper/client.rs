@@ -53,7 +53,7 @@ impl Client {
             if guard.logs_in() {
                 session.log_in();
             }
-            if guard.sets_rights {
+            if guard.sets_acls {
                 session.own_nodes();
             }
         }

@@ -27,7 +27,7 @@ const SERVICE: &str = "zookeeper";
 pub struct Guard {
     tls: Option<ClientTls>,
     logins: Option<ZooKeeperLogins>,
-    pub sets_rights: bool,
+    pub sets_acls: bool,
     /// The login of the current connection.
     login: Option<Box<dyn Login>>,
 }
@@ -39,12 +39,12 @@ impl Guard {
         let guard = Guard {
             tls: tls(&keys, &options)?,
             logins: logins(&keys, &options)?,
-            sets_rights: keys.sets_rights(),
+            sets_acls: keys.sets_acls(),
             login: None,
         };
         let is_known = guard.logins.is_some()
             || guard.tls.is_some() && keys.get("ssl.keystore.location").is_some();
-        if guard.sets_rights && !is_known {
+        if guard.sets_acls && !is_known {
             Err(format!(
                 "zookeeper.set.acl=true requires credentials: a section {SECTION} in the JAAS file that \
                  -Djava.security.auth.login.config in {OPTIONS} names, or zookeeper.ssl.keystore.location"

@@ -120,7 +120,7 @@ impl OffsetIndex {
     }
 
     /// Whether entries have to be written before more can be added.
-    pub(crate) fn needs_room(&self) -> bool {
+    pub(crate) fn is_buffer_full(&self) -> bool {
         self.count.load(Ordering::Relaxed) - self.written.load(Ordering::Relaxed) >= UNWRITTEN_MAX
     }
 

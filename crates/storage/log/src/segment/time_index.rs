@@ -162,7 +162,7 @@ impl TimeIndex {
         self.largest = largest;
     }
 
-    pub(crate) fn needs_room(&self) -> bool {
+    pub(crate) fn is_buffer_full(&self) -> bool {
         self.unwritten.len() >= UNWRITTEN_MAX
     }
 

@@ -201,7 +201,7 @@ impl Segment {
                 });
                 times.append_largest();
                 appender.bytes_since_index = 0;
-                if self.offsets.needs_room() {
+                if self.offsets.is_buffer_full() {
                     self.offsets.write(&*self.offsets_file()?)?;
                 }
             }
@@ -214,11 +214,11 @@ impl Segment {
     /// Writes the index entries that are only in memory, so that there is room for the next ones. If this fails, the
     /// batch is not in the file yet.
     fn make_index_room(&self, batches: usize) -> io::Result<()> {
-        if self.offsets.needs_room() || (batches > 1 && self.offsets.has_unwritten()) {
+        if self.offsets.is_buffer_full() || (batches > 1 && self.offsets.has_unwritten()) {
             self.offsets.write(&*self.offsets_file()?)?;
         }
         let mut times = self.loaded_times()?;
-        if times.needs_room() {
+        if times.is_buffer_full() {
             times.write(&*self.times_file()?)?;
         }
         Ok(())
@@ -373,7 +373,7 @@ impl Segment {
                 timestamp: batch.max_timestamp,
                 relative_offset,
             });
-            let is_new = batch.last_offset >= from && !self.offsets.needs_room();
+            let is_new = batch.last_offset >= from && !self.offsets.is_buffer_full();
             if is_new && batch.position - indexed_at > index_interval_bytes {
                 self.offsets.append(OffsetEntry {
                     relative_offset,
@@ -381,7 +381,7 @@ impl Segment {
                 });
                 times.append_largest();
                 indexed_at = batch.position;
-                if self.offsets.needs_room() && unless_full(times.write(&*self.times_file()?))? {
+                if self.offsets.is_buffer_full() && unless_full(times.write(&*self.times_file()?))? {
                     unless_full(self.offsets.write(&*self.offsets_file()?))?;
                 }
             }

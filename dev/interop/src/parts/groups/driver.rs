@@ -155,7 +155,7 @@ impl Driver {
             api_version: 1,
             client_id: "c".into(),
             client_host: [127, 0, 0, 1].into(),
-            rights: None,
+            authorizer: None,
         };
         let now = self.now();
         request.dispatch(&mut self.coordinator, (), context, now);

@@ -18,7 +18,7 @@ use milena_protocol::{
 use tracing::warn;
 
 use super::{check_topic, invalid};
-use crate::api::{Amends, Broker, Caller, Operation, Outbox, Resource, controller_call};
+use crate::api::{ResponseFilters, Broker, Caller, Operation, Outbox, Resource, controller_call};
 use crate::events::controller_call::Then;
 use crate::view::View;
 use crate::view::configs::Own;
@@ -36,7 +36,7 @@ pub(in crate::api) fn take_from_new_topics(
     broker: &Broker,
     caller: &Caller,
     request: &mut CreateTopicsRequest,
-) -> Amends {
+) -> ResponseFilters {
     let (mut taken, mut refused) = (Taken::new(), Vec::new());
     request.topics.retain_mut(|topic| {
         let is_ours =
@@ -64,17 +64,17 @@ pub(in crate::api) fn take_from_new_topics(
             }
         }
     });
-    let mut amends = Amends::default();
+    let mut filters = ResponseFilters::default();
     if !refused.is_empty() {
-        amends.add(|response: &mut CreateTopicsResponse| response.topics.extend(refused));
+        filters.add(|response: &mut CreateTopicsResponse| response.topics.extend(refused));
     }
     if !taken.is_empty() && !request.validate_only {
         let (view, caller) = (broker.view.clone(), caller.clone());
-        amends.add_with(move |response: &mut CreateTopicsResponse, out| {
+        filters.add_with(move |response: &mut CreateTopicsResponse, out| {
             store(&view, &caller, response, taken, out);
         });
     }
-    amends
+    filters
 }
 
 fn check(
@@ -142,7 +142,7 @@ fn store(
         ..IncrementalAlterConfigsRequest::default()
     };
     let caller = caller.for_api(ApiKey::IncrementalAlterConfigs);
-    let mut call = controller_call(view, &caller, request, None, Amends::default());
+    let mut call = controller_call(view, &caller, request, None, ResponseFilters::default());
     call.then = Some(Arc::new(Stored));
     out.posts.push(view.route(call));
 }

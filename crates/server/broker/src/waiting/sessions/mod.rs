@@ -39,7 +39,7 @@ use session::{EPOCH_INITIAL, Session, forgotten_of, requested_partitions};
 use table::{Lookup, Open, Table};
 
 pub use session::{
-    RequestedPartition, Cursor, FetchKey, FetchParameters, FetchRights, Looked, NextRead,
+    RequestedPartition, Cursor, FetchKey, FetchParameters, FetchAuthState, Looked, NextRead,
 };
 pub use table::SessionOwner;
 
@@ -75,13 +75,13 @@ impl FetchContext {
     }
 
     /// Marks all partitions for reauthorization if the authorization inputs changed since the session's last fetch.
-    pub fn authorize_by(&self, rights: FetchRights) {
+    pub fn authorize_by(&self, auth_state: FetchAuthState) {
         let Some((_, session)) = &self.session else {
             return;
         };
         let mut session = lock(session);
-        if session.rights.as_ref() != Some(&rights) {
-            session.rights = Some(rights);
+        if session.auth_state.as_ref() != Some(&auth_state) {
+            session.auth_state = Some(auth_state);
             session.mark_all_changed();
         }
     }

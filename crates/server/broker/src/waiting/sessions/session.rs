@@ -76,7 +76,7 @@ pub struct RequestedPartition {
 /// What the authorization of a session's fetches depends on. If it changes, the next fetch checks the partitions at
 /// rest too, so that the client gets the error without waiting for new records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FetchRights {
+pub struct FetchAuthState {
     pub host: IpAddr,
     pub is_follower: bool,
     /// See `Authorizer::revision`.
@@ -179,7 +179,7 @@ pub(super) struct Session {
     pub whole_at: Instant,
     pub by_id: bool,
     /// The authorization inputs of the last fetch, or `None` without an authorizer.
-    pub rights: Option<FetchRights>,
+    pub auth_state: Option<FetchAuthState>,
     partitions: BTreeMap<Arc<FetchKey>, Entry>,
     queues: Queues,
     /// When throttled partitions are read again.
@@ -194,7 +194,7 @@ impl Session {
             used_at: now,
             whole_at,
             by_id,
-            rights: None,
+            auth_state: None,
             partitions: BTreeMap::new(),
             queues: Queues::default(),
             throttled_until: now,

@@ -163,7 +163,7 @@ impl<N: Node> Table<'_, N> {
     fn write_outcomes(&mut self, outcomes: &BTreeMap<Who, String>, with: &str, who: Who, near: fn(Right) -> Who) {
         let usual = &outcomes[&who];
         let _ = writeln!(self.text, "{with}: {usual}");
-        for right in people::RIGHTS {
+        for right in people::GRANTS {
             let other = &outcomes[&near(*right)];
             if other != usual {
                 let _ = writeln!(self.text, "  {}: {other}", near(*right).label());

@@ -4,7 +4,7 @@ use milena_auth::Principal;
 use milena_protocol::Request;
 
 use crate::lone::Lone;
-use crate::rights_table::{self, Node, On};
+use crate::permission_table::{self, Node, On};
 
 const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
 
@@ -34,7 +34,7 @@ fn each_api_checks_the_same_acls_as_kafka() {
          share.coordinator.state.topic.num.partitions=1\ngroup.consumer.assignment.interval.ms=0\n\
          listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\n",
     );
-    let ours = rights_table::of(&mut lone);
+    let ours = permission_table::of(&mut lone);
     let sections = |table: &str| -> Vec<String> {
         let parts = table.split("\n== ").skip(1);
         parts.map(|part| part.trim().to_owned()).collect()

@@ -9,13 +9,13 @@ use milena_protocol::create_acls_request::AclCreation;
 /// An operation on the tested resources of one type.
 pub type Right = (ResourceType, AclOperation);
 
-macro_rules! rights {
+macro_rules! grants {
     ($($kind:ident: $($operation:ident)*;)*) => {
         &[$($((ResourceType::$kind, AclOperation::$operation),)*)*]
     };
 }
 
-pub const RIGHTS: &[Right] = rights! {
+pub const GRANTS: &[Right] = grants! {
     Topic: Read Write Create Delete Alter Describe DescribeConfigs AlterConfigs All;
     Group: Read Delete Describe DescribeConfigs AlterConfigs All;
     Cluster: Create Alter Describe ClusterAction DescribeConfigs AlterConfigs IdempotentWrite All;
@@ -90,11 +90,11 @@ impl Who {
 }
 
 pub fn everybody() -> impl Iterator<Item = Who> {
-    let rights = || RIGHTS.iter().copied();
+    let grants = || GRANTS.iter().copied();
     let single = [Who::Nobody, Who::Everybody].into_iter();
     single
-        .chain(rights().map(Who::Only))
-        .chain(rights().map(Who::AllBut))
+        .chain(grants().map(Who::Only))
+        .chain(grants().map(Who::AllBut))
 }
 
 /// The ACLs of all users.

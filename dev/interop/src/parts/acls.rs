@@ -17,10 +17,10 @@ use super::java;
 use super::place::{Place, Quorum};
 use super::server::{End, Maker, Server};
 
-#[path = "../../../../crates/server/broker/tests/it/rights_table/mod.rs"]
-mod rights_table;
+#[path = "../../../../crates/server/broker/tests/it/permission_table/mod.rs"]
+mod permission_table;
 
-use rights_table::{Node, On};
+use permission_table::{Node, On};
 
 const FILE: &str = "dev/interop/rights.txt";
 const PASSWORD: &str = "pw";
@@ -40,7 +40,7 @@ pub fn run() -> Result<(), String> {
         addresses: [format!("127.0.0.1:{clients}"), place.controller()],
         connections: BTreeMap::new(),
     };
-    let table = rights_table::of(&mut node);
+    let table = permission_table::of(&mut node);
     server.end(End::Clean)?;
     keep(&table)
 }
@@ -73,7 +73,7 @@ fn keep(table: &str) -> Result<(), String> {
 fn secured(place: &Place, clients: u16) -> String {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let mut users = format!("{MODULE} username=\"root\" password=\"{PASSWORD}\"");
-    for name in rights_table::user_names() {
+    for name in permission_table::user_names() {
         let _ = write!(users, " user_{name}=\"{PASSWORD}\"");
     }
     let (port, controller) = (place.port, place.controller());
