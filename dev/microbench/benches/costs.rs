@@ -16,7 +16,7 @@ use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_base::{
     BrokerId, Epoch, Now, Offset, Prng, Timestamp, TopicIdPartition, TopicPartition, Uuid,
 };
-use milena_broker::{Counts, RequestKind, Took};
+use milena_broker::{Counts, RequestKind, RequestTimings};
 use milena_disk::OsDisk;
 use milena_log::{AppendOrigin, Log, LogOptions, OpenHints};
 use milena_protocol::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -327,7 +327,7 @@ fn counts(criterion: &mut Criterion) {
             partition.appended(1, black_box(1_100));
             requests.record_response(ApiKey::Produce, &fine, 7);
             if weight.is_some() {
-                requests.took(kind, &Took::default());
+                requests.record_timings(kind, &RequestTimings::default());
             }
         });
     });

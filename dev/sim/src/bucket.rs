@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use milena_base::{Instant, Now, Prng, Timestamp};
-use milena_broker::{Outbox, Post, RemoteTask};
+use milena_broker::{Outbox, Action, RemoteTask};
 use milena_tiered::storage::CompressionMode;
 use milena_tiered::store::{SimFaults, SimRuntime, SimStore};
 use milena_tiered::{
@@ -146,7 +146,7 @@ pub struct BucketClient {
     runtime: Arc<SimRuntime>,
     is_unmounted: bool,
     /// The results of the tasks that have completed.
-    results: Arc<Mutex<Vec<Post>>>,
+    results: Arc<Mutex<Vec<Action>>>,
     /// The time of the scheduled event, or `Time::MAX` if there is none.
     next: Time,
 }
@@ -155,15 +155,15 @@ impl BucketClient {
     pub fn spawn(&self, RemoteTask(task): RemoteTask) {
         let results = self.results.clone();
         self.runtime.spawn(Box::pin(async move {
-            let post = task.await;
-            results.lock().expect("no panic while held").push(post);
+            let action = task.await;
+            results.lock().expect("no panic while held").push(action);
         }));
     }
 
     pub fn start_backups(&self, broker: &milena_broker::Broker) {
         let results = self.results.clone();
-        milena_broker::start_backups(broker, move |post| {
-            results.lock().expect("no panic while held").push(post);
+        milena_broker::start_backups(broker, move |action| {
+            results.lock().expect("no panic while held").push(action);
         });
     }
 
@@ -171,7 +171,7 @@ impl BucketClient {
         self.next = Time::MAX;
         self.runtime.advance(now);
         let mut results = self.results.lock().expect("no panic while held");
-        out.posts.append(&mut results);
+        out.actions.append(&mut results);
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::Prng;
 use milena_broker::start::{Bound, start};
-use milena_broker::{LifecycleEvent, Outbox, Post};
+use milena_broker::{LifecycleEvent, Outbox, Action};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
@@ -534,7 +534,7 @@ impl World {
     /// Starts a controlled shutdown.
     pub fn stop(&mut self, node: usize, down: Time) {
         self.nodes[node].down_for = down;
-        self.post(node, Post::from(LifecycleEvent::Stop));
+        self.post(node, Action::from(LifecycleEvent::Stop));
         // As in `node`, the wait for the controller has a timeout.
         let life = self.nodes[node].life;
         let at = self.now + 5 * SECOND;

@@ -100,8 +100,8 @@ impl World {
         let (id, life) = (BrokerId(self.nodes[node].id()), self.nodes[node].life);
         let live = self.nodes[node].live.as_mut().expect("it called");
         let Some((host, port)) = live.broker.view.resolve_peer(&call.to) else {
-            let post = call.end(Err(CallError::Unknown)).into_post();
-            return self.post(node, post);
+            let action = call.end(Err(CallError::Unknown)).into_action();
+            return self.post(node, action);
         };
         let (view, target) = (&live.broker.view, (host.clone(), port, call.lane));
         let login = || view.login_to(&host, call.lane, now);
@@ -177,9 +177,9 @@ impl World {
                     self.hang_up(opener);
                 }
                 Action::Response(Waits::Mailbox(node, by), result) => {
-                    let post = by.into_response(result).into_post();
-                    self.digest_post(node, &post);
-                    self.post(node, post);
+                    let action = by.into_response(result).into_action();
+                    self.digest_action(node, &action);
+                    self.post(node, action);
                 }
                 Action::Response(Waits::Actor(index, tag), result) => {
                     let is_served = !matches!(result, Err(CallError::UnsupportedVersion));

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use milena_base::{Instant, Now, Timestamp, Uuid};
 use milena_broker::start::Parts;
 use milena_broker::{
-    Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Post, Quorum,
+    Broker, CleanerEvent, HasShards, ListenerKind, Mailbox, MovesEvent, Outbox, Action, Quorum,
     Router, Sharded, TieringEvent, Transactions,
 };
 use milena_config::NodeConfig;
@@ -58,11 +58,11 @@ macro_rules! holder {
 
 macro_rules! mailboxes {
     ($($field:ident: $mailbox:ty {
-        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, $($rest:tt)*
+        action: $action:ident($event:ty), thread: $thread:literal, runs: $runs:ident, $($rest:tt)*
     })*) => {
         /// The slot of each mailbox.
         enum Index {
-            $($post,)*
+            $($action,)*
         }
 
         /// The mailbox names, which match the thread names in `node`.
@@ -80,14 +80,14 @@ macro_rules! mailboxes {
             /// Returns `None` if the mailbox has fewer shards.
             fn get(&mut self, slot: usize) -> Option<&mut dyn Runs> {
                 match mailbox_of(slot) {
-                    $(mailbox if mailbox == Index::$post as usize => self.$field.shard(slot / MAILBOXES),)*
+                    $(mailbox if mailbox == Index::$action as usize => self.$field.shard(slot / MAILBOXES),)*
                     _ => unreachable!("there are {MAILBOXES} mailboxes"),
                 }
             }
 
-            fn post(&mut self, post: Post) -> Result<Vec<usize>, Box<Post>> {
-                match post {
-                    $(Post::$post(event) => Ok(self.$field.take(event, Index::$post as usize)),)*
+            fn post(&mut self, action: Action) -> Result<Vec<usize>, Box<Action>> {
+                match action {
+                    $(Action::$action(event) => Ok(self.$field.take(event, Index::$action as usize)),)*
                     other => Err(Box::new(other)),
                 }
             }
@@ -329,8 +329,8 @@ impl Live {
     }
 
     /// Queues an event and returns the slots that received it. A post that is not for a mailbox is returned as `Err`.
-    pub fn post(&mut self, post: Post) -> Result<Vec<usize>, Box<Post>> {
-        self.mailboxes.post(post)
+    pub fn post(&mut self, action: Action) -> Result<Vec<usize>, Box<Action>> {
+        self.mailboxes.post(action)
     }
 }
 

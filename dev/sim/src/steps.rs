@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use milena_base::Now;
-use milena_broker::{Outbox, Post, QuorumEvent, Reply};
+use milena_broker::{Outbox, Action, QuorumEvent, Reply};
 use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;
@@ -139,7 +139,7 @@ impl World {
         let Some(idle_ticks) = ran else {
             return;
         };
-        let took = (syncs(&self.nodes[node].disk) - before) * self.prng.below(SYNC_MAX);
+        let duration = (syncs(&self.nodes[node].disk) - before) * self.prng.below(SYNC_MAX);
         if idle_ticks > IDLE_TICKS_MAX {
             let name = crate::node::NAMES[mailbox_of(slot)];
             self.check(broken("nothing-spins", format!("{name} of n{}", node + 1)));
@@ -147,7 +147,7 @@ impl World {
         let wrote = self.nodes[node].disk.mutations() > changes;
         if let Some(live) = &mut self.nodes[node].live {
             let slot = &mut live.slots[slot];
-            slot.free_at = slot.free_at.max(now + took);
+            slot.free_at = slot.free_at.max(now + duration);
             if wrote {
                 slot.idle_ticks = 0; // a cleaner may always have another log to clean
             }
@@ -236,48 +236,48 @@ impl World {
                 },
             );
         }
-        for post in out.posts {
-            self.digest_post(node, &post);
-            self.post(node, post);
+        for action in out.actions {
+            self.digest_action(node, &action);
+            self.post(node, action);
         }
         self.schedule_waiters(node);
     }
 
-    pub fn post(&mut self, node: usize, post: Post) {
+    pub fn post(&mut self, node: usize, action: Action) {
         let Some(live) = &mut self.nodes[node].live else {
             return;
         };
-        match live.post(post) {
+        match live.post(action) {
             Ok(slots) => slots.into_iter().for_each(|slot| self.schedule(node, slot)),
-            Err(post) => self.carry_out_post(node, *post),
+            Err(action) => self.execute_action(node, *action),
         }
     }
 
     /// Executes effects that are for the I/O layer rather than a mailbox.
-    fn carry_out_post(&mut self, node: usize, post: Post) {
+    fn execute_action(&mut self, node: usize, action: Action) {
         let live = self.nodes[node].live.as_mut().expect("it posted");
-        match post {
-            Post::Call(call) => self.call(node, *call),
-            Post::Deferred(work) => {
+        match action {
+            Action::Call(call) => self.call(node, *call),
+            Action::Deferred(work) => {
                 self.on_node(node, |_, now, out| work.carry_out(now, out));
             }
-            Post::Large(response) => {
+            Action::Large(response) => {
                 self.on_node(node, |_, _, out| response.send(out));
             }
-            Post::Remote(task) => {
+            Action::Remote(task) => {
                 // A node that has left drops its tasks.
                 if let Some(client) = &live.bucket {
                     client.spawn(task);
                 }
                 self.schedule_remote(node);
             }
-            Post::BrokerEpoch(epoch) => live.broker.view.set_broker_epoch(epoch),
-            Post::Unfenced => {
+            Action::BrokerEpoch(epoch) => live.broker.view.set_broker_epoch(epoch),
+            Action::Unfenced => {
                 live.unfenced = true;
                 self.note_node(node, "serves");
             }
-            Post::Left => self.leave(node),
-            Post::Halt(reason) => self.halt(node, &reason),
+            Action::Left => self.leave(node),
+            Action::Halt(reason) => self.halt(node, &reason),
             _ => self.schedule_waiters(node),
         }
     }
@@ -296,7 +296,7 @@ impl World {
             live.broker.partitions.close(now);
         });
         if closed.is_some() {
-            self.post(node, Post::from(QuorumEvent::Stop));
+            self.post(node, Action::from(QuorumEvent::Stop));
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use milena_base::{Digest, Prng};
-use milena_broker::{Post, Reply, ReplyTo};
+use milena_broker::{Action, Reply, ReplyTo};
 
 use crate::bucket::Bucket;
 use crate::clients::Client;
@@ -267,10 +267,10 @@ impl World {
     }
 
     /// Feeds the digest with an effect.
-    pub fn digest_post(&mut self, node: usize, post: &Post) {
+    pub fn digest_action(&mut self, node: usize, action: &Action) {
         self.digest.word(node as u64);
         // Writing to a digest cannot fail.
-        let _ = write!(self.digest, "{post:?}");
+        let _ = write!(self.digest, "{action:?}");
     }
 
     /// Runs until the plan completes or an invariant is violated.

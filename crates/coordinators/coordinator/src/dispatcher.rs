@@ -134,16 +134,16 @@ impl<S: Shard, To> Dispatcher<S, To> {
         self.route(Some(route), shard, operation, now);
     }
 
-    /// Routes an operation to one shard; `then` builds the response from its result.
+    /// Routes an operation to one shard; `convert` builds the response from its result.
     pub fn dispatch_then<Q: ShardOperation<S>, A: Response>(
         &mut self,
         to: To,
         shard: i32,
         operation: Q,
-        then: impl FnOnce(Q::Output) -> A + Send + 'static,
+        convert: impl FnOnce(Q::Output) -> A + Send + 'static,
         now: Now,
     ) {
-        let finish = |outcome| Box::new(then(*settled::<S, Q>(outcome))) as Box<dyn Response>;
+        let finish = |outcome| Box::new(convert(*settled::<S, Q>(outcome))) as Box<dyn Response>;
         let route = ResponseRoute::Whole(to, Box::new(finish));
         self.route(Some(route), shard, operation, now);
     }

@@ -108,7 +108,7 @@ fn a_fetch_waits_for_data_or_its_time() {
 }
 
 /// Sends a fetch that waits for data, followed by something that closes the connection.
-fn waiting_and_then(end: impl FnOnce(&mut Wire)) {
+fn close_during_waiting_fetch(end: impl FnOnce(&mut Wire)) {
     let home = Home::new();
     let node = home.start();
     let mut wire = Wire::connect(&node.address);
@@ -123,14 +123,14 @@ fn waiting_and_then(end: impl FnOnce(&mut Wire)) {
 
 #[test]
 fn a_waiting_fetch_gets_its_response_before_the_connection_closes() {
-    waiting_and_then(|wire| {
+    close_during_waiting_fetch(|wire| {
         // Closing the connection is the only way to report a failed acks=0 produce.
         wire.send(&produce("unknown", batch(&[b"v"], NOW, Codec::NONE), 0), 9);
         wire.send(&api_versions(), 3);
         wire.take_back(2);
     });
-    waiting_and_then(|wire| wire.send_raw(&[0, 0, 0, 4, 0, 0, 0, 99])); // Produce v99
-    waiting_and_then(Wire::finish);
+    close_during_waiting_fetch(|wire| wire.send_raw(&[0, 0, 0, 4, 0, 0, 0, 99])); // Produce v99
+    close_during_waiting_fetch(Wire::finish);
 }
 
 #[test]

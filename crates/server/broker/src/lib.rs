@@ -36,15 +36,15 @@ pub use coordinators::transactions::Transactions;
 pub use counts::Counts;
 pub use counts::certificates::ShownCertificate;
 pub use counts::machine::{ListenerTraffic, Machine, Process};
-pub use counts::requests::{RequestCounts, RequestKind, Timing, Took};
-pub use events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest, Then};
+pub use counts::requests::{RequestCounts, RequestKind, Timing, RequestTimings};
+pub use events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest, ControllerCallback};
 pub use events::caller::{
     ResponseFilters, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
 };
 pub use events::coordinators::{
     CoordinatorEvent, Deferred, GroupsKind, Large, MarkerCallback, TxnKind,
 };
-pub use events::mailbox::{Mailbox, Post};
+pub use events::mailbox::{Mailbox, Action};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
 };

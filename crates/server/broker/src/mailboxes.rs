@@ -1,12 +1,12 @@
-//! The table of all mailboxes. The variants of `Post`, the fields of `start::Parts`, the threads of `node` and the
-//! slots of the simulator are generated from it, so a post reaches its mailbox through a plain `match`.
+//! The table of all mailboxes. The variants of `Action`, the fields of `start::Parts`, the threads of `node` and the
+//! slots of the simulator are generated from it, so a action reaches its mailbox through a plain `match`.
 //!
 //! To add a mailbox, implement `Mailbox`, export the type and its event type from `lib.rs`, and append an entry.
 
 /// Invokes the macro `$consumer` with one entry for each mailbox. An entry begins with the mailbox's field in
 /// `start::Parts` and its type, followed by:
 ///
-/// - `post`: its variant of `Post`, and its event type.
+/// - `action`: its variant of `Action`, and its event type.
 /// - `thread`: the name of its thread.
 /// - `runs`: how `node` runs it.
 ///   - `Alone`: only its own thread steps it.
@@ -25,99 +25,99 @@ macro_rules! each_mailbox {
     ($consumer:ident) => {
         $consumer! {
             quorum: $crate::Quorum {
-                post: Quorum($crate::QuorumEvent),
+                action: Quorum($crate::QuorumEvent),
                 thread: "quorum",
                 runs: Last,
                 stop: $crate::QuorumEvent::Stop,
             }
             publisher: $crate::Publisher {
-                post: Metadata($crate::MetadataEvent),
+                action: Metadata($crate::MetadataEvent),
                 thread: "metadata",
                 runs: Alone,
                 stop: $crate::MetadataEvent::Stop,
             }
             groups: $crate::Sharded<$crate::Groups> {
-                post: Groups($crate::CoordinatorEvent<$crate::GroupsKind>),
+                action: Groups($crate::CoordinatorEvent<$crate::GroupsKind>),
                 thread: "groups",
                 runs: SharedShards,
                 stop: $crate::CoordinatorEvent::Stop,
             }
             lifecycle: $crate::Lifecycle {
-                post: Lifecycle($crate::LifecycleEvent),
+                action: Lifecycle($crate::LifecycleEvent),
                 thread: "lifecycle",
                 runs: Alone,
                 stop: $crate::LifecycleEvent::Ended,
             }
             to_controller: $crate::ToController {
-                post: ToController($crate::ToControllerEvent),
+                action: ToController($crate::ToControllerEvent),
                 thread: "to-controller",
                 runs: Alone,
                 stop: $crate::ToControllerEvent::Stop,
                 new: |s| $crate::ToController::new(s.broker.clone()),
             }
             housekeeper: $crate::Housekeeper {
-                post: Chore($crate::Chore),
+                action: Chore($crate::Chore),
                 thread: "housekeeping",
                 runs: Alone,
                 stop: $crate::Chore::Stop,
                 new: |s| $crate::Housekeeper::new(s.broker.clone(), s.now),
             }
             followers: $crate::Sharded<$crate::Followers> {
-                post: Followers($crate::FollowersEvent),
+                action: Followers($crate::FollowersEvent),
                 thread: "followers",
                 runs: FetcherShards,
                 stop: $crate::FollowersEvent::Stop,
                 new: |s| $crate::Followers::sharded(&s.broker),
             }
             insync: $crate::InSync {
-                post: InSync($crate::InSyncEvent),
+                action: InSync($crate::InSyncEvent),
                 thread: "insync",
                 runs: Alone,
                 stop: $crate::InSyncEvent::Stop,
                 new: |s| $crate::InSync::new(s.broker.clone(), s.now),
             }
             transactions: $crate::Transactions {
-                post: Transactions($crate::CoordinatorEvent<$crate::TxnKind>),
+                action: Transactions($crate::CoordinatorEvent<$crate::TxnKind>),
                 thread: "transactions",
                 runs: Shared,
                 stop: $crate::CoordinatorEvent::Stop,
             }
             cleaner: $crate::Sharded<$crate::Cleaner> {
-                post: Cleaner($crate::CleanerEvent),
+                action: Cleaner($crate::CleanerEvent),
                 thread: "cleaner",
                 runs: AloneShards,
                 stop: $crate::CleanerEvent::Stop,
                 new: |s| $crate::Cleaner::sharded(&s.broker, s.prng.fork(), s.now),
             }
             moves: $crate::Moves {
-                post: Moves($crate::MovesEvent),
+                action: Moves($crate::MovesEvent),
                 thread: "moves",
                 runs: Alone,
                 stop: $crate::MovesEvent::Stop,
                 new: |s| $crate::Moves::new(s.broker.partitions.clone(), s.prng.fork()),
             }
             catch_up: $crate::Sharded<$crate::CatchUp> {
-                post: CatchUp($crate::CatchUpEvent),
+                action: CatchUp($crate::CatchUpEvent),
                 thread: "catch-up",
                 runs: BackgroundFetcherShards,
                 stop: $crate::CatchUpEvent::Stop,
                 new: |s| $crate::CatchUp::sharded(&s.broker),
             }
             share_states: $crate::ShareStates {
-                post: ShareState($crate::CoordinatorEvent<$crate::ShareStateKind>),
+                action: ShareState($crate::CoordinatorEvent<$crate::ShareStateKind>),
                 thread: "share-state",
                 runs: Shared,
                 stop: $crate::CoordinatorEvent::Stop,
             }
             surveyor: $crate::Surveyor {
-                post: Survey($crate::SurveyEvent),
+                action: Survey($crate::SurveyEvent),
                 thread: "survey",
                 runs: Alone,
                 stop: $crate::SurveyEvent::Stop,
                 new: |s| $crate::Surveyor::new(s.broker.clone()),
             }
             tiering: $crate::Tiering {
-                post: Tiering($crate::TieringEvent),
+                action: Tiering($crate::TieringEvent),
                 thread: "tiering",
                 runs: Alone,
                 stop: $crate::TieringEvent::Stop,

@@ -154,13 +154,13 @@ fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Maker, Outputs
     let mut times: Vec<(Duration, String)> = Vec::new();
     for (tools, broker, outputs) in all {
         for (case, output) in cases.iter().zip(outputs) {
-            let took = output.as_ref().map_or(Duration::ZERO, |output| output.took);
-            times.push((took, place(case, (tools, broker))));
+            let elapsed = output.as_ref().map_or(Duration::ZERO, |output| output.elapsed);
+            times.push((elapsed, place(case, (tools, broker))));
         }
     }
     times.sort_unstable_by(|a, b| b.cmp(a));
-    for (took, place) in times.iter().take(5) {
-        println!("  slow: {place}: {:.1} s", took.as_secs_f64());
+    for (elapsed, place) in times.iter().take(5) {
+        println!("  slow: {place}: {:.1} s", elapsed.as_secs_f64());
     }
 }
 

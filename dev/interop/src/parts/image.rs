@@ -277,9 +277,9 @@ fn time_first_record(root: &Path) -> Result<(), String> {
     let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
     fs::write(root.join("timed-start"), TIMED_START).map_err(|error| error.to_string())?;
     let output = contain(root, "bash /timed-start", FIRST_RECORD, SETS[0].2)?;
-    let took = output.lines().find_map(|line| line.strip_prefix("took: "));
-    let took = took.ok_or_else(|| format!("no first record: {output}"))?;
-    println!("  from the entry point on an empty volume to the first record that is read: {took}");
+    let elapsed = output.lines().find_map(|line| line.strip_prefix("took: "));
+    let elapsed = elapsed.ok_or_else(|| format!("no first record: {output}"))?;
+    println!("  from the entry point on an empty volume to the first record that is read: {elapsed}");
     Ok(())
 }
 

@@ -140,7 +140,7 @@ impl Work {
         let until = Instant::now() + TIMEOUT;
         loop {
             let now = self.progress()?;
-            if now.iter().zip(before).all(|(now, then)| *now >= then + by) {
+            if now.iter().zip(before).all(|(now, earlier)| *now >= earlier + by) {
                 return Ok(());
             }
             if Instant::now() > until {

@@ -215,8 +215,8 @@ fn relapse(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         let pick = Pick::Node(prng.below(shape.nodes.len() as u64) as usize);
         let first = goes(SECOND + prng.below(2 * SECOND), prng);
         let back = at + first.time() + prng.below(3 * SECOND);
-        let then = goes(prng.below(SECOND), prng);
-        for (at, kind) in [(at, first), (back, then)] {
+        let second = goes(prng.below(SECOND), prng);
+        for (at, kind) in [(at, first), (back, second)] {
             let on = None;
             faults.push(Fault { at, on, pick, kind });
         }

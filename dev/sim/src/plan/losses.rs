@@ -111,7 +111,7 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
         };
         add(faults, at, node, alone);
         // Times are relative to its truncation.
-        let mut then = |after, kind| {
+        let mut after_truncation = |after, kind| {
             let on = Some((Sign::Cuts, after));
             let (at, pick) = (at + MILLI, Pick::Seen);
             faults.push(Fault { at, on, pick, kind });
@@ -120,9 +120,9 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
             mailbox: HOUSEKEEPING,
             time: SECOND,
         };
-        then(0, slow);
+        after_truncation(0, slow);
         let (down, at_call) = (prng.below(SECOND), None);
         let after = MILLI + prng.below(200 * MILLI);
-        then(after, Kind::Power { down, at_call });
+        after_truncation(after, Kind::Power { down, at_call });
     }
 }

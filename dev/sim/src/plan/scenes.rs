@@ -124,8 +124,8 @@ fn replaced(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     faults.push(some(at + MILLI, back(later), Pick::Node(last), replace));
     // It has fetched nothing when that request arrives.
     let rests = Kind::Rest { time: 3 * SECOND };
-    let then = later + 250 * MILLI + prng.below(500 * MILLI);
-    faults.push(some(at + MILLI, back(then), Pick::Node(last), rests));
+    let stall_after = later + 250 * MILLI + prng.below(500 * MILLI);
+    faults.push(some(at + MILLI, back(stall_after), Pick::Node(last), rests));
     let leader = Pick::Leader(prng.next_u64());
     faults.push(some(
         at + MILLI,

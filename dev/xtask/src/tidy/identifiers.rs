@@ -73,8 +73,6 @@ const EXCEPTIONS: &[&str] = &[
     "whom",
     "most",
     "ends",
-    "Then",
-    "Took",
     "Home",
 ];
 

@@ -298,8 +298,8 @@ impl Consumer {
 
     async fn take(&mut self, event: Event) -> Result<(), Error> {
         match event {
-            Event::Fetched(broker, requested, took, result) => {
-                self.totals.fetch_ms.record(took.as_secs_f64() * 1000.0);
+            Event::Fetched(broker, requested, latency, result) => {
+                self.totals.fetch_ms.record(latency.as_secs_f64() * 1000.0);
                 self.fetching.remove(&broker);
                 self.on_fetch_response(&requested, result)
             }

@@ -47,10 +47,10 @@ impl Neighbors<'_> {
             },
         };
         let is_continued = |earlier: Image| {
-            let (then, now) = (earlier.provenance, image.provenance);
+            let (previous, now) = (earlier.provenance, image.provenance);
             let mut topics = earlier.topics.iter();
-            then.offset <= now.offset
-                && (0..EPOCH_STEP).contains(&now.epoch.0.saturating_sub(then.epoch.0))
+            previous.offset <= now.offset
+                && (0..EPOCH_STEP).contains(&now.epoch.0.saturating_sub(previous.epoch.0))
                 && topics.any(|topic| image.topics.get(topic.id).is_some())
         };
         Ok(if earlier.is_some_and(is_continued) {

@@ -294,7 +294,7 @@ impl World {
         for token in lost {
             let (requester, correlation, _) = self.pending.remove(&token).expect("it is there");
             let result = Err(CallError::Unreachable);
-            self.post(
+            self.send(
                 id,
                 requester,
                 Mail::Response {
@@ -349,7 +349,7 @@ impl World {
                         id,
                         &format!("send {} to {}", request_text(&request), to.host),
                     );
-                    self.post(
+                    self.send(
                         id,
                         node_at(&to),
                         Mail::Request {
@@ -435,7 +435,7 @@ impl World {
         }
     }
 
-    fn post(&mut self, from: i32, to: i32, mail: Mail) {
+    fn send(&mut self, from: i32, to: i32, mail: Mail) {
         self.next += 1;
         let at = Instant::from_millis(self.now) + LATENCY;
         if self.cut.contains(&(from, to)) {
@@ -468,7 +468,7 @@ impl World {
             return self.respond_to_client(id, response);
         };
         let result = Ok(response);
-        self.post(
+        self.send(
             id,
             requester,
             Mail::Response {
@@ -617,7 +617,7 @@ impl World {
                     } else {
                         CallError::Unreachable
                     });
-                    self.post(
+                    self.send(
                         to,
                         from,
                         Mail::Response {
@@ -629,7 +629,7 @@ impl World {
                 }
                 if let RaftRequest::ApiVersions(_) = request {
                     let result = Ok(RaftResponse::ApiVersions(supports_reconfiguration()));
-                    return self.post(
+                    return self.send(
                         to,
                         from,
                         Mail::Response {

@@ -20,7 +20,7 @@ use super::share_offsets::{self, ChangesOffsets};
 use crate::kind::{GroupKind, Refusal};
 use crate::record::NamedPartitions;
 use crate::shard::{After, GroupShard, Write};
-use crate::share::{Then, with_initializing};
+use crate::share::{StateCallback, with_initializing};
 use crate::topics::Topics;
 use crate::context::StateOperation;
 
@@ -82,8 +82,8 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
             group.epoch_record(epoch, group.metadata_hash),
             group.topics_record(with_initializing(&group.topics, topics)),
         ];
-        let then = Then::Altered(ticket, response);
-        let write = shard.share.request_after_commit(&group.id, records, partitions, then);
+        let callback = StateCallback::Altered(ticket, response);
+        let write = shard.share.request_after_commit(&group.id, records, partitions, callback);
         Ok(write.map_after(After::Share))
     }
 }

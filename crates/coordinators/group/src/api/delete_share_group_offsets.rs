@@ -12,7 +12,7 @@ use super::share_offsets::{self, ChangesOffsets};
 use crate::kind::{GroupKind, Refusal};
 use crate::record::ShareTopics;
 use crate::shard::{After, GroupShard, Write};
-use crate::share::Then;
+use crate::share::StateCallback;
 use crate::context::StateOperation;
 
 impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
@@ -67,8 +67,8 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
             return Ok(Write::new(Vec::new()).respond(ticket, response));
         }
         let records = vec![group.topics_record(topics)];
-        let then = Then::OffsetsDeleted(ticket, response);
-        let write = shard.share.request_after_commit(&group.id, records, partitions, then);
+        let callback = StateCallback::OffsetsDeleted(ticket, response);
+        let write = shard.share.request_after_commit(&group.id, records, partitions, callback);
         Ok(write.map_after(After::Share))
     }
 }

@@ -188,8 +188,8 @@ impl ConsumerGroups {
         }
         let default = || Str::copy(self.default_assignor().name());
         let now = group.preferred_assignor().unwrap_or_else(default);
-        let then = group.preferred_assignor_with(old, new);
-        then.unwrap_or_else(default) != now
+        let next = group.preferred_assignor_with(old, new);
+        next.unwrap_or_else(default) != now
     }
 
     /// Bumps the group epoch on changes. Topic metadata is checked only if it may have changed.

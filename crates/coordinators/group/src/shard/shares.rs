@@ -10,7 +10,7 @@ use milena_protocol::delete_groups_response::DeletableGroupResult;
 use crate::kind::{GroupKind, Refusal, refuse};
 use crate::record::{GroupRecord, ShareTopics};
 use crate::shard::{After, GroupShard, Write};
-use crate::share::{ShareGroup, Then, each};
+use crate::share::{ShareGroup, StateCallback, each};
 use crate::topics::DeletedTopic;
 use crate::context::{StateOperation, ShardContext};
 
@@ -85,8 +85,8 @@ impl GroupShard {
         let operations = partitions
             .into_iter()
             .map(|of| (of, StateOperation::Delete));
-        let then = Then::GroupDeleted(ticket, id.clone());
-        let write = self.share.request_after_commit(id, records, operations.collect(), then);
+        let callback = StateCallback::GroupDeleted(ticket, id.clone());
+        let write = self.share.request_after_commit(id, records, operations.collect(), callback);
         Some(write.map_after(After::Share))
     }
 

@@ -15,7 +15,7 @@ mod target;
 pub use group::ShareGroup;
 pub use member::ShareMember;
 pub use states::{After, ShareProgress};
-pub(crate) use states::{StateResults, Then, Waiting, each, with_initializing};
+pub(crate) use states::{StateResults, StateCallback, Waiting, each, with_initializing};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -34,12 +34,12 @@ pub(crate) struct Waiting {
     /// The leader epoch in which the request was sent.
     epoch: Option<Epoch>,
     partitions: Vec<(TopicIdPartition, StateOperation)>,
-    then: Then,
+    callback: StateCallback,
 }
 
 /// The request that waits for the result.
 #[derive(Debug)]
-pub(crate) enum Then {
+pub(crate) enum StateCallback {
     /// No request waits: new partitions are assigned in later heartbeats.
     Initialized,
     Altered(
@@ -97,7 +97,7 @@ impl ShareGroups {
         };
         let partitions = each(&missing).map(|of| (of, operation(&of.topic_id))).collect();
         records.push(group.topics_record(with_initializing(topics, missing)));
-        self.request_after_commit(&group.id, records, partitions, Then::Initialized)
+        self.request_after_commit(&group.id, records, partitions, StateCallback::Initialized)
     }
 
     fn without_state(&self, group: &ShareGroup, subscriptions: &Subscriptions) -> NamedPartitions {
@@ -126,7 +126,7 @@ impl ShareGroups {
     /// Whether partitions of a group are being initialized.
     pub(super) fn is_initializing(&self, group: &str) -> bool {
         let mut waiting = self.waiting.values();
-        waiting.any(|one| *one.group == *group && matches!(one.then, Then::Initialized))
+        waiting.any(|one| *one.group == *group && matches!(one.callback, StateCallback::Initialized))
     }
 
     /// The partitions of a group that have a pending request.
@@ -140,14 +140,14 @@ impl ShareGroups {
         &mut self,
         group: &Str,
         partitions: Vec<(TopicIdPartition, StateOperation)>,
-        then: Then,
+        callback: StateCallback,
     ) -> u64 {
         self.last += 1;
         let waiting = Waiting {
             group: group.clone(),
             epoch: None,
             partitions,
-            then,
+            callback,
         };
         self.waiting.insert(self.last, waiting);
         self.last
@@ -159,9 +159,9 @@ impl ShareGroups {
         group: &Str,
         records: Vec<GroupRecord>,
         partitions: Vec<(TopicIdPartition, StateOperation)>,
-        then: Then,
+        callback: StateCallback,
     ) -> Write {
-        let number = self.wait(group, partitions, then);
+        let number = self.wait(group, partitions, callback);
         Write::new(records).after(After(number))
     }
 
@@ -173,7 +173,7 @@ impl ShareGroups {
     ) {
         if let Err(error) = result {
             if let Some(waiting) = self.waiting.remove(&number) {
-                waiting.then.fail(append_error(error), context);
+                waiting.callback.fail(append_error(error), context);
             }
             return;
         }
@@ -204,16 +204,16 @@ impl ShareGroups {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let waiting = self.waiting.remove(&results.task_id.number)?;
-        if let Then::Described(ticket, response) = waiting.then {
+        if let StateCallback::Described(ticket, response) = waiting.callback {
             context.reply(ticket, described(response, results));
             return None;
         }
         let Some(group) = group else {
-            waiting.then.fail(ErrorCode::GroupIdNotFound, context);
+            waiting.callback.fail(ErrorCode::GroupIdNotFound, context);
             return None;
         };
-        match waiting.then {
-            Then::Initialized => {
+        match waiting.callback {
+            StateCallback::Initialized => {
                 for (partition, result) in &results.results {
                     if let Err(error) = result {
                         let (group, reason) = (&group.id, error.name());
@@ -224,7 +224,7 @@ impl ShareGroups {
                     group.topics_record(settled(group, results, true)),
                 ]))
             }
-            Then::Altered(ticket, mut response) => {
+            StateCallback::Altered(ticket, mut response) => {
                 for topic in &mut response.responses {
                     for partition in &mut topic.partitions {
                         let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
@@ -240,18 +240,18 @@ impl ShareGroups {
                 let record = group.topics_record(settled(group, results, false));
                 Some(Write::new(vec![record]).respond(ticket, response))
             }
-            Then::OffsetsDeleted(ticket, response) => {
+            StateCallback::OffsetsDeleted(ticket, response) => {
                 Some(offsets_deleted(group, results, response, ticket))
             }
-            Then::GroupDeleted(ticket, _) => Some(group_deleted(group, results, ticket)),
-            Then::Described(..) => unreachable!("it needs no group"),
+            StateCallback::GroupDeleted(ticket, _) => Some(group_deleted(group, results, ticket)),
+            StateCallback::Described(..) => unreachable!("it needs no group"),
         }
     }
 
     /// The shard is being unloaded.
     pub(crate) fn unload(&mut self, context: &mut ShardContext<'_>) {
         for waiting in std::mem::take(&mut self.waiting).into_values() {
-            waiting.then.fail(ErrorCode::NotCoordinator, context);
+            waiting.callback.fail(ErrorCode::NotCoordinator, context);
         }
     }
 
@@ -278,25 +278,25 @@ impl ShareGroups {
         if partitions.is_empty() {
             return context.reply(ticket, response);
         }
-        let number = self.wait(group, partitions, Then::Described(ticket, response));
+        let number = self.wait(group, partitions, StateCallback::Described(ticket, response));
         self.after(After(number), Ok(()), context);
     }
 }
 
-impl Then {
+impl StateCallback {
     fn fail(self, error: ErrorCode, context: &mut ShardContext<'_>) {
         match self {
-            Then::Initialized => {}
-            Then::Altered(ticket, response) => context.reply(ticket, response.failed(error)),
-            Then::OffsetsDeleted(ticket, response) => context.reply(ticket, response.failed(error)),
-            Then::GroupDeleted(ticket, group_id) => {
+            StateCallback::Initialized => {}
+            StateCallback::Altered(ticket, response) => context.reply(ticket, response.failed(error)),
+            StateCallback::OffsetsDeleted(ticket, response) => context.reply(ticket, response.failed(error)),
+            StateCallback::GroupDeleted(ticket, group_id) => {
                 let response = DeletableGroupResult {
                     group_id,
                     ..Default::default()
                 };
                 context.reply(ticket, response.failed(error));
             }
-            Then::Described(ticket, response) => context.reply(ticket, response.failed(error)),
+            StateCallback::Described(ticket, response) => context.reply(ticket, response.failed(error)),
         }
     }
 }

@@ -627,7 +627,7 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
 }
 
 #[test]
-fn a_batch_that_fails_again_and_again_comes_in_halves_and_then_record_by_record() {
+fn a_repeatedly_failing_batch_is_delivered_in_halves_and_then_record_by_record() {
     let (rules, now) = (DeliveryRules::default(), Now::default());
     let mut deliveries = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, now);
     let half = [&[50][..], &[1; 50]].concat();

@@ -9,7 +9,7 @@ use milena_protocol::add_partitions_to_txn_response::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::to_coordinator;
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
 use crate::view::View;
 use crate::view::topics::is_internal;
 
@@ -35,7 +35,7 @@ pub(super) fn handle(
         }
     };
     match refused {
-        Ok(()) => to_coordinator(Post::Transactions, caller, request, ResponseFilters::default(), out),
+        Ok(()) => to_coordinator(Action::Transactions, caller, request, ResponseFilters::default(), out),
         Err(refused) => caller.respond(&refused),
     }
 }

@@ -142,7 +142,7 @@ pub(super) fn alter<Q: Alteration>(
         return caller.respond_filtered(Q::Response::default(), filters);
     }
     let call = controller_call(&broker.view, caller, request, None, filters);
-    out.posts.push(broker.view.route(call));
+    out.actions.push(broker.view.route(call));
     Reply::Parked
 }
 

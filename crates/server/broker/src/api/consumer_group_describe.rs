@@ -5,7 +5,7 @@ use milena_protocol::consumer_group_describe_response::DescribedGroup;
 use milena_protocol::{Failable, ConsumerGroupDescribeRequest, Str};
 
 use super::group_acls::{Described, UNSEEN_TOPICS, authorize_describe};
-use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};
+use super::{Api, Broker, Caller, On, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -26,7 +26,7 @@ pub(super) fn handle(
         |q| &mut q.group_ids,
         |a| &mut a.groups,
     );
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 impl Described for DescribedGroup {

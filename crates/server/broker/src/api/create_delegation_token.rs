@@ -34,7 +34,7 @@ pub(super) fn handle(
         return caller.respond(&refused(code, owner, caller));
     }
     let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
-    out.posts.push(broker.view.route(call));
+    out.actions.push(broker.view.route(call));
     Reply::Parked
 }
 

@@ -12,7 +12,7 @@ use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 use super::own_keys::take_from_new_topics;
 use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource};
 use super::{controller_call, refuse_some_of};
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
@@ -29,7 +29,7 @@ pub(super) fn handle(
     let filters = take_from_new_topics(broker, caller, &mut request);
     let required_acls = Some(RequiredAcls::Each(authorize));
     let call = controller_call(&broker.view, caller, request, required_acls, filters);
-    out.posts.push(broker.view.route(call));
+    out.actions.push(broker.view.route(call));
     Reply::Parked
 }
 
@@ -90,7 +90,7 @@ pub(super) fn make_for(
     view: &View,
     caller: &Caller,
     request: CreateTopicsRequest,
-    then: Arc<dyn Then>,
+    callback: Arc<dyn ControllerCallback>,
     out: &mut Outbox,
 ) {
     let (view, caller) = (view, caller.for_api(ApiKey::CreateTopics));
@@ -101,14 +101,14 @@ pub(super) fn make_for(
         Some(RequiredAcls::Each(authorize)),
         ResponseFilters::default(),
     );
-    call.then = Some(then);
-    out.posts.push(view.route(call));
+    call.callback = Some(callback);
+    out.actions.push(view.route(call));
 }
 
 /// Discards the result of the creation.
 #[derive(Debug)]
 pub(super) struct IgnoreResult;
 
-impl Then for IgnoreResult {
+impl ControllerCallback for IgnoreResult {
     fn on_response(self: Arc<Self>, _: ControllerResponse, _: &mut Outbox) {}
 }

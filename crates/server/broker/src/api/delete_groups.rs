@@ -4,7 +4,7 @@ use milena_controller::named_of;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -29,7 +29,7 @@ pub(super) fn handle(
     );
     let by = caller.named();
     filters.add(move |response: &mut DeleteGroupsResponse| log_deleted(response, &by));
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 fn log_deleted(response: &DeleteGroupsResponse, by: &str) {

@@ -7,7 +7,7 @@ use milena_protocol::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRes
 use tracing::info;
 
 use super::group_acls::authorize_offset_change;
-use super::{Api, Broker, Caller, On, Operation, Outbox, Post, Reply, to_coordinator};
+use super::{Api, Broker, Caller, On, Operation, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -35,7 +35,7 @@ pub(super) fn handle(
         Err(code) => return caller.refuse(&request, code),
     };
     filters.add(move |response: &mut DeleteShareGroupOffsetsResponse| log_done(&group, response, &by));
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 fn log_done(group: &str, response: &DeleteShareGroupOffsetsResponse, by: &str) {

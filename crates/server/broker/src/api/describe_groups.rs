@@ -4,7 +4,7 @@ use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{DescribeGroupsRequest, Str};
 
 use super::group_acls::{Described, authorize_describe};
-use super::{Api, Broker, Caller, On, Outbox, Post, Reply, to_coordinator};
+use super::{Api, Broker, Caller, On, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
     on: On::Brokers,
@@ -25,7 +25,7 @@ pub(super) fn handle(
         |q| &mut q.groups,
         |a| &mut a.groups,
     );
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 impl Described for DescribedGroup {

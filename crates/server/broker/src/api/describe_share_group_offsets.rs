@@ -12,7 +12,7 @@ use milena_protocol::{
     Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Str,
 };
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -61,7 +61,7 @@ pub(super) fn handle(
         |group| caller.need(Operation::Describe, Resource::Group(&group.group_id)),
         &mut filters,
     );
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 fn unseen(topic: RequestTopic) -> ResponseTopic {

@@ -3,7 +3,7 @@
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
@@ -34,5 +34,5 @@ pub(super) fn handle(
         |id| caller.need(Operation::Describe, Resource::TransactionalId(id)),
         &mut filters,
     );
-    to_coordinator(Post::Transactions, caller, request, filters, out)
+    to_coordinator(Action::Transactions, caller, request, filters, out)
 }

@@ -3,7 +3,7 @@
 use milena_protocol::EndTxnRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -21,5 +21,5 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Write, id) {
         return caller.refuse(&request, code);
     }
-    to_coordinator(Post::Transactions, caller, request, ResponseFilters::default(), out)
+    to_coordinator(Action::Transactions, caller, request, ResponseFilters::default(), out)
 }

@@ -24,6 +24,6 @@ pub(super) fn handle(
         });
     }
     let call = controller_call(&broker.view, caller, request, None, ResponseFilters::default());
-    out.posts.push(broker.view.route(call));
+    out.actions.push(broker.view.route(call));
     Reply::Parked
 }

@@ -5,7 +5,7 @@ use milena_group::join_refusal;
 use milena_protocol::JoinGroupRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -22,5 +22,5 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.respond(&join_refusal(code, caller.version()));
     }
-    to_coordinator(Post::Groups, caller, request, ResponseFilters::default(), out)
+    to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
 }

@@ -3,7 +3,7 @@
 use milena_protocol::LeaveGroupRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -20,5 +20,5 @@ pub(super) fn handle(
     if let Err(code) = caller.need(Operation::Read, Resource::Group(&request.group_id)) {
         return caller.refuse(&request, code);
     }
-    to_coordinator(Post::Groups, caller, request, ResponseFilters::default(), out)
+    to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
 }

@@ -3,7 +3,7 @@
 use milena_protocol::{ListGroupsRequest, ListGroupsResponse};
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -26,5 +26,5 @@ pub(super) fn handle(
             response.groups.retain(|group| sees(&group.group_id));
         });
     }
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }

@@ -167,12 +167,12 @@ fn park(
         .leave(searching.clone(), of, Vec::new(), deadline, out);
     for (at, search) in searches {
         let (searching, waiting) = (searching.clone(), broker.waiting.clone());
-        let then = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
+        let callback = move |outcome: LookupOutcome, _: Now, out: &mut Outbox| {
             if searching.finish(at, outcome, &waiting.partitions, out) && waiting.take(id) {
                 searching.respond(out);
             }
         };
-        broker.remote_reads.look_up(search, then, out);
+        broker.remote_reads.look_up(search, callback, out);
     }
 }
 

@@ -3,7 +3,7 @@
 use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse};
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -28,5 +28,5 @@ pub(super) fn handle(
                 .retain(|state| sees(&state.transactional_id));
         });
     }
-    to_coordinator(Post::Transactions, caller, request, filters, out)
+    to_coordinator(Action::Transactions, caller, request, filters, out)
 }

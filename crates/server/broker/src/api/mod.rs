@@ -107,7 +107,7 @@ use milena_protocol::{ApiKey, Message};
 use crate::broker::Broker;
 use crate::events::controller_call::RequiredAcls;
 use crate::events::caller::{ResponseFilters, Caller, Operation, Resource};
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
 use crate::view::settings::ListenerKind;

@@ -3,7 +3,7 @@
 
 use milena_protocol::OffsetCommitRequest;
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator, topic_right};
 
 pub(super) const API: Api = Api {
@@ -32,5 +32,5 @@ pub(super) fn handle(
         },
         &mut filters,
     );
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }

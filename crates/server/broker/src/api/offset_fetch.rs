@@ -11,7 +11,7 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
 use super::{to_coordinator, topic_right};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
@@ -57,7 +57,7 @@ pub(super) fn handle(
         let (broker, now) = (broker.clone(), caller.now);
         filters.add_with(move |response, out| add_lag_history(&broker, response, now, out));
     }
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 /// Adds the lag history of each topic for which the client receives an offset, so the same ACLs apply to both. A topic

@@ -23,7 +23,7 @@ use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard
 
 use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::{Deferred, TxnEvent};
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::verification::{AwaitsVerification, VerificationRequest, Support, Verdicts};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
@@ -133,7 +133,7 @@ impl fmt::Debug for HeldProduce {
 impl AwaitsVerification for HeldProduce {
     fn go_on(mut self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
         self.verdicts = verdicts;
-        out.posts.push(Post::Deferred(self));
+        out.actions.push(Action::Deferred(self));
     }
 }
 

@@ -59,19 +59,19 @@ pub(super) fn handle(
         })
     });
     let (acks, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
-    let (broker_then, to, listener) = (broker.clone(), caller.to, caller.listener);
+    let (callback_broker, to, listener) = (broker.clone(), caller.to, caller.listener);
     let leaves = (epoch == FINAL_EPOCH).then(|| member.clone());
     let lock_ms = broker.shares.rules(&member.group).lock_ms();
-    let then = move |results: PartitionErrors, now: Now, out: &mut Outbox| {
+    let callback = move |results: PartitionErrors, now: Now, out: &mut Outbox| {
         if let Some(member) = leaves {
-            broker_then.shares.leave(&member, now, out);
+            callback_broker.shares.leave(&member, now, out);
         }
-        let mut response = build_response(&broker_then.view, listener, &results);
+        let mut response = build_response(&callback_broker.view, listener, &results);
         response.acquisition_lock_timeout_ms = lock_ms;
         out.reply(to, &response);
     };
     let shares = &broker.shares;
-    shares.acknowledge(&member, acks, known, Box::new(then), caller.now, out);
+    shares.acknowledge(&member, acks, known, Box::new(callback), caller.now, out);
     Reply::Parked
 }
 

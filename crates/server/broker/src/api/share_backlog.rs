@@ -59,8 +59,8 @@ pub(super) fn handle(
     });
     for (place, id) in requested {
         let gather = gather.clone();
-        let then = Box::new(move |result, out: &mut Outbox| gather.on_result(place, result, out));
-        broker.shares.backlog(group, id, then, caller.now, out);
+        let callback = Box::new(move |result, out: &mut Outbox| gather.on_result(place, result, out));
+        broker.shares.backlog(group, id, callback, caller.now, out);
     }
     Reply::Parked
 }

@@ -88,9 +88,9 @@ pub(super) fn handle(
     });
     let (acks, known) = invalid_batches(caller, broker, batches.collect(), request.is_renew_ack);
     let member = fetch.member.clone();
-    let then = Box::new(move |results, now, out: &mut Outbox| fetch.begin(results, now, out));
+    let callback = Box::new(move |results, now, out: &mut Outbox| fetch.begin(results, now, out));
     let shares = &broker.shares;
-    shares.acknowledge(&member, acks, known, then, caller.now, out);
+    shares.acknowledge(&member, acks, known, callback, caller.now, out);
     Reply::Parked
 }
 

@@ -6,7 +6,7 @@ use milena_protocol::ShareGroupHeartbeatRequest;
 
 use super::kept_back::warn_if_disabled;
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -30,5 +30,5 @@ pub(super) fn handle(
         return caller.refuse(&request, code);
     }
     warn_if_disabled(broker, &WARNED, "a share group", &request.group_id);
-    to_coordinator(Post::Groups, caller, request, ResponseFilters::default(), out)
+    to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out)
 }

@@ -14,9 +14,9 @@ use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHea
 use super::create_topics::{creation_right, make_for};
 use super::kept_back::warn_if_disabled;
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::view::auto_create::creation_of;
 use crate::view::{View, topics};
 
@@ -55,7 +55,7 @@ pub(super) fn handle(
     filters.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {
         make_missing(&view, &client, heartbeat, out);
     });
-    to_coordinator(Post::Groups, caller, request, filters, out)
+    to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
 /// Checks that the topology names only valid, non-internal topics that the client may describe.
@@ -136,7 +136,7 @@ impl fmt::Debug for Made {
     }
 }
 
-impl Then for Made {
+impl ControllerCallback for Made {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let ControllerResponse::CreateTopics(body) = response else {
             return;

@@ -3,7 +3,7 @@
 use milena_protocol::StreamsGroupTopologyDescriptionUpdateRequest;
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Post, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
@@ -18,7 +18,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     match caller.need(Operation::Read, Resource::Group(&request.group_id)) {
-        Ok(()) => to_coordinator(Post::Groups, caller, request, ResponseFilters::default(), out),
+        Ok(()) => to_coordinator(Action::Groups, caller, request, ResponseFilters::default(), out),
         Err(code) => caller.refuse(&request, code),
     }
 }

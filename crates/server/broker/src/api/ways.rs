@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest};
 use crate::events::caller::{ResponseFilters, Caller, ClientRequest, Operation, Resource};
 use crate::events::coordinators::{CoordinatorEvent, Kind};
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::{Outbox, Reply};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
@@ -30,16 +30,16 @@ pub(super) fn client_request<R>(caller: &Caller, request: R, filters: ResponseFi
     })
 }
 
-/// Routes a request to a coordinator: `Post::Groups`, `Post::Transactions` or `Post::ShareState`.
+/// Routes a request to a coordinator: `Action::Groups`, `Action::Transactions` or `Action::ShareState`.
 pub(super) fn to_coordinator<K: Kind>(
-    mailbox: fn(CoordinatorEvent<K>) -> Post,
+    mailbox: fn(CoordinatorEvent<K>) -> Action,
     caller: &Caller,
     request: impl coordinator::Request<K::Shard>,
     filters: ResponseFilters,
     out: &mut Outbox,
 ) -> Reply {
     let request = CoordinatorEvent::Request(client_request(caller, request, filters));
-    out.posts.push(mailbox(request));
+    out.actions.push(mailbox(request));
     Reply::Parked
 }
 
@@ -50,7 +50,7 @@ pub(super) fn to_share_state(
     out: &mut Outbox,
 ) -> Reply {
     match caller.need(Operation::ClusterAction, Resource::Cluster) {
-        Ok(()) => to_coordinator(Post::ShareState, caller, request, ResponseFilters::default(), out),
+        Ok(()) => to_coordinator(Action::ShareState, caller, request, ResponseFilters::default(), out),
         Err(code) => caller.refuse(&request, code),
     }
 }
@@ -70,7 +70,7 @@ pub(super) fn to_controller(
         Some(required_acls),
         ResponseFilters::default(),
     );
-    out.posts.push(broker.view.route(call));
+    out.actions.push(broker.view.route(call));
     Reply::Parked
 }
 
@@ -104,7 +104,7 @@ pub(super) fn to_quorum(
 ) -> Reply {
     let (request, operation) = (QuorumRequest::Quorum(request), RequiredAcls::Cluster(operation));
     let call = new_call(&broker.view, caller, request, Some(operation), ResponseFilters::default());
-    out.posts.push(broker.view.route(call));
+    out.actions.push(broker.view.route(call));
     Reply::Parked
 }
 
@@ -123,7 +123,7 @@ fn new_call(
             required_acls,
             filters,
         }),
-        then: None,
+        callback: None,
         travels: comes_by_broker(view, caller),
         deadline: Instant::NEVER,
     })

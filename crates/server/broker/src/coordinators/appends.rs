@@ -46,7 +46,7 @@ impl Deferred for Coordinated {
             number,
             result: self.append(now, out),
         };
-        out.posts.extend(topics::coordinator_action(topic, appended));
+        out.actions.extend(topics::coordinator_action(topic, appended));
     }
 }
 

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use crate::broker::Broker;
 use crate::coordinators::appends::Coordinated;
 use crate::coordinators::prefixes::is_truncated;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 
@@ -111,7 +111,7 @@ impl CoordinatorLog {
         let batch = built.map_err(|_| ErrorCode::RecordListTooLarge)?;
         self.last += 1;
         self.under_way.insert(shard, self.last);
-        out.posts.push(Post::Deferred(Box::new(Coordinated {
+        out.actions.push(Action::Deferred(Box::new(Coordinated {
             broker: self.broker.clone(),
             topic: self.topic,
             shard,

@@ -105,32 +105,32 @@ impl GroupStates {
                     start_offset,
                 };
                 let until = now.mono + self.initialize_for;
-                let then = move |result: Result<_>, out: &mut Outbox| {
+                let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(result.map(|_| ShareStateResult::Done), out);
                 };
-                request_state::<InitializeShareGroupStateRequest>(of, data, until, then, out);
+                request_state::<InitializeShareGroupStateRequest>(of, data, until, callback, out);
             }
             StateOperation::Delete => {
                 let data = delete::PartitionData {
                     partition: of.partition,
                 };
-                let then = move |result: Result<_>, out: &mut Outbox| {
+                let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(result.map(|_| ShareStateResult::Done), out);
                 };
-                request_state::<DeleteShareGroupStateRequest>(of, data, until, then, out);
+                request_state::<DeleteShareGroupStateRequest>(of, data, until, callback, out);
             }
             StateOperation::Look => {
                 let data = look::PartitionData {
                     partition: of.partition,
                     leader_epoch: -1,
                 };
-                let then = move |result: Result<_>, out: &mut Outbox| {
+                let callback = move |result: Result<_>, out: &mut Outbox| {
                     post_result(
                         result.map(|summary| ShareStateResult::Summary(Box::new(summary))),
                         out,
                     );
                 };
-                request_state::<ReadShareGroupStateSummaryRequest>(of, data, until, then, out);
+                request_state::<ReadShareGroupStateSummaryRequest>(of, data, until, callback, out);
             }
         }
     }

@@ -334,7 +334,7 @@ impl Duties for GroupDuties {
             }
             GroupsRequester::Survey => {
                 let response: Box<dyn Any> = response;
-                out.posts.extend(
+                out.actions.extend(
                     response
                         .downcast()
                         .ok()

@@ -11,7 +11,7 @@ use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
     self, RespondTo, CoordinatorEvent, DispatcherOf, Kind, Large, LogEvent,
 };
-use crate::events::mailbox::{Mailbox, Post};
+use crate::events::mailbox::{Mailbox, Action};
 use crate::events::reply::Outbox;
 
 pub(crate) type EffectOf<K> =
@@ -152,7 +152,7 @@ impl<D: Duties> Coordinator<D> {
                 Effect::LargeResponse { to, response } => match to {
                     RespondTo::Client(to, filters) => {
                         let large = Large { to, filters, response };
-                        out.posts.push(Post::Large(Box::new(large)));
+                        out.actions.push(Action::Large(Box::new(large)));
                     }
                     RespondTo::Other(requester) => duties.on_response(requester, response.make(), now, out),
                 },

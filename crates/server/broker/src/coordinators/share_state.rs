@@ -16,7 +16,7 @@ use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
 use crate::events::coordinators::DispatcherOf;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
-    ShareStateEvent, ShareStateKind, StateResponse, StateCall, ThenOfPeer,
+    ShareStateEvent, ShareStateKind, StateResponse, StateCall, PeerCallback,
 };
 use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
@@ -62,7 +62,7 @@ pub struct ShareStateDuties {
     in_flight: BTreeMap<u64, PendingCall>,
     last: u64,
     /// The callbacks of other calls, by number.
-    calls: BTreeMap<u64, ThenOfPeer>,
+    calls: BTreeMap<u64, PeerCallback>,
     /// Calls that await a retry, with the time of the retry.
     again: Vec<(Instant, PendingCall)>,
 }
@@ -182,11 +182,11 @@ impl Duties for ShareStateDuties {
             ShareStateEvent::Call(call) => {
                 self.last += 1;
                 out.call((call.call)(self.last));
-                self.calls.insert(self.last, call.then);
+                self.calls.insert(self.last, call.callback);
             }
             ShareStateEvent::Response(response) => {
-                if let Some(then) = self.calls.remove(&response.tag) {
-                    return then(response, out);
+                if let Some(callback) = self.calls.remove(&response.tag) {
+                    return callback(response, out);
                 }
                 self.on_call_response(response.tag, StateResponse::There(response), now, out);
             }

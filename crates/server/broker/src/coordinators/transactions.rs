@@ -17,7 +17,7 @@ use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTask, WriteMarker};
 use crate::coordinators::own_requests::OwnRequests;
 use crate::events::coordinators::{DispatcherOf, ToCoordinator, TxnEvent, TxnKind};
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::survey::SurveyEvent;
 use crate::events::verification::VerificationRequest;
@@ -168,7 +168,7 @@ impl TxnDuties {
                         task: number,
                         partition: partition.clone(),
                     });
-                    out.posts.push(Post::Deferred(Box::new(WriteMarker {
+                    out.actions.push(Action::Deferred(Box::new(WriteMarker {
                         broker: self.broker.clone(),
                         partition,
                         marker: task.markers.marker,

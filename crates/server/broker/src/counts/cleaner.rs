@@ -35,8 +35,8 @@ impl CleanerCounts {
         };
     }
 
-    pub fn cleaned(&self, took: Duration, bytes_read: u64, bytes_kept: u64) {
-        self.last_seconds.set(took.as_secs() as i64);
+    pub fn cleaned(&self, elapsed: Duration, bytes_read: u64, bytes_kept: u64) {
+        self.last_seconds.set(elapsed.as_secs() as i64);
         let percent = 100 * bytes_kept / bytes_read.max(1);
         self.last_kept_percent.set(percent as i64);
     }

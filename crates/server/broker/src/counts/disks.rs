@@ -30,9 +30,9 @@ impl DiskCounts {
     pub fn days_left(&self, dir: usize) -> Option<f64> {
         let all = self.0.lock().expect("no panic while held");
         let looks = all.get(&dir)?;
-        let ((then, before), (now, free)) = (looks.front()?, looks.back()?);
-        let days = now.since(*then).as_secs_f64() / DAY.as_secs_f64();
-        if now.since(*then) < OBSERVED_MIN {
+        let ((first_at, before), (now, free)) = (looks.front()?, looks.back()?);
+        let days = now.since(*first_at).as_secs_f64() / DAY.as_secs_f64();
+        if now.since(*first_at) < OBSERVED_MIN {
             return None;
         }
         match before.saturating_sub(*free) {

@@ -14,9 +14,9 @@ pub struct MailboxCounts {
 }
 
 impl MailboxCounts {
-    pub fn worked(&self, took: Duration, now: Instant) {
-        self.events.record(took.as_micros() as u64);
-        self.busy.record(took.as_secs_f64(), now);
+    pub fn worked(&self, elapsed: Duration, now: Instant) {
+        self.events.record(elapsed.as_micros() as u64);
+        self.busy.record(elapsed.as_secs_f64(), now);
     }
 
     /// The idle fraction of the last minute.

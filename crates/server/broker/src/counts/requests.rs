@@ -52,7 +52,7 @@ impl RequestKind {
 
 /// The time that a request spent in each stage.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Took {
+pub struct RequestTimings {
     pub body_bytes: usize,
     /// Time before processing started.
     pub queued: Duration,
@@ -160,10 +160,10 @@ impl RequestCounts {
     }
 
     /// Records a timed request.
-    pub fn took(&self, kind: RequestKind, took: &Took) {
-        self.of(kind.index()).times.record(took);
+    pub fn record_timings(&self, kind: RequestKind, timings: &RequestTimings) {
+        self.of(kind.index()).times.record(timings);
         if kind.index() >= CONSUMER_FETCH {
-            self.of(ApiKey::Fetch.code() as usize).times.record(took);
+            self.of(ApiKey::Fetch.code() as usize).times.record(timings);
         }
     }
 
@@ -231,19 +231,19 @@ impl OfKind {
 }
 
 impl Times {
-    fn record(&self, took: &Took) {
+    fn record(&self, timings: &RequestTimings) {
         let micros = |histogram: &Histogram, time: Duration| {
             histogram.record(time.as_micros() as u64);
         };
-        self.body_bytes.record(took.body_bytes as u64);
-        micros(&self.queued, took.queued);
-        micros(&self.local, took.local);
-        micros(&self.remote, took.remote);
-        micros(&self.throttled, took.throttled);
-        micros(&self.response_queued, took.response_queued);
-        micros(&self.sent, took.sent);
-        let ways = [took.queued, took.local, took.remote];
-        let total: Duration = ways.iter().chain([&took.response_queued, &took.sent]).sum();
+        self.body_bytes.record(timings.body_bytes as u64);
+        micros(&self.queued, timings.queued);
+        micros(&self.local, timings.local);
+        micros(&self.remote, timings.remote);
+        micros(&self.throttled, timings.throttled);
+        micros(&self.response_queued, timings.response_queued);
+        micros(&self.sent, timings.sent);
+        let ways = [timings.queued, timings.local, timings.remote];
+        let total: Duration = ways.iter().chain([&timings.response_queued, &timings.sent]).sum();
         micros(&self.total, total);
     }
 }
@@ -267,12 +267,12 @@ pub struct Timing {
 
 impl Timing {
     /// Finishes timing after the response has been sent.
-    pub fn end(&self, now: Instant) -> Took {
+    pub fn end(&self, now: Instant) -> RequestTimings {
         let taken = self.taken.unwrap_or(now);
         let responded_at = self.responded_at.unwrap_or(taken);
         // Work done entirely on another thread counts as local time.
         let decided = self.decided.unwrap_or(responded_at);
-        Took {
+        RequestTimings {
             body_bytes: self.body_bytes,
             queued: self.begun.since(self.arrived),
             local: decided.since(self.begun),
@@ -296,7 +296,7 @@ mod tests {
             counts.came(kind(false), 17, connection);
         }
         counts.came(kind(true), 18, 9);
-        counts.took(kind(true), &Took::default());
+        counts.record_timings(kind(true), &RequestTimings::default());
         let errors_by_code = ErrorCounts {
             none: 5,
             errors: vec![(3, 1), (6, 1), (3, 2)],

@@ -18,7 +18,7 @@ use super::peers::PeerRequest;
 use super::reply::{Outbox, ReplyTo};
 
 /// A callback for the response to a request of this node.
-pub trait Then: fmt::Debug + Send + Sync {
+pub trait ControllerCallback: fmt::Debug + Send + Sync {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox);
 }
 
@@ -92,7 +92,7 @@ pub struct ControllerCall {
     pub client: Option<Client>,
     /// Receives the response instead of the client. If there is neither, the outcome is visible in the committed
     /// records.
-    pub then: Option<Arc<dyn Then>>,
+    pub callback: Option<Arc<dyn ControllerCallback>>,
     /// Whether the request may be forwarded. This is true if it came from a local broker listener or from this node.
     pub travels: bool,
     /// When the request times out. It is [`Instant::NEVER`] until the sending mailbox sets it.
@@ -101,7 +101,7 @@ pub struct ControllerCall {
 
 impl ControllerCall {
     /// A request of this node itself.
-    pub fn own(request: impl Into<ControllerRequest>, then: Option<Arc<dyn Then>>) -> ControllerCall {
+    pub fn own(request: impl Into<ControllerRequest>, callback: Option<Arc<dyn ControllerCallback>>) -> ControllerCall {
         let request = Box::new(request.into());
         let context = RequestContext {
             version: request.api_key().max_version(),
@@ -112,7 +112,7 @@ impl ControllerCall {
         ControllerCall {
             request: QuorumRequest::Controller(request, context),
             client: None,
-            then,
+            callback,
             travels: true,
             deadline: Instant::NEVER,
         }
@@ -150,8 +150,8 @@ impl ControllerCall {
 
     /// Delivers the response to the requesting client or mailbox.
     pub fn respond(self, mut response: ControllerResponse, out: &mut Outbox) {
-        if let Some(then) = self.then {
-            then.on_response(response, out);
+        if let Some(callback) = self.callback {
+            callback.on_response(response, out);
         } else if let Some(client) = self.client {
             client.filters.apply(response.body(), out);
             let to = client.caller.to;

@@ -37,12 +37,12 @@ pub trait Mailbox {
     }
 }
 
-macro_rules! posts {
-    ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
+macro_rules! actions {
+    ($($field:ident: $mailbox:ty { action: $action:ident($event:ty), $($rest:tt)* })*) => {
         /// An effect that the runtime (`node` or `sim`) carries out: an event for a mailbox, or another action.
         #[derive(Debug)]
-        pub enum Post {
-            $($post($event),)*
+        pub enum Action {
+            $($action($event),)*
             /// Work that the thread that stepped the mailbox carries out.
             Deferred(Box<dyn Deferred>),
             /// A response that is expensive to build.
@@ -63,46 +63,46 @@ macro_rules! posts {
             Halt(String),
         }
 
-        $(impl From<$event> for Post {
-            fn from(event: $event) -> Post {
-                Post::$post(event)
+        $(impl From<$event> for Action {
+            fn from(event: $event) -> Action {
+                Action::$action(event)
             }
         })*
     };
 }
-crate::mailboxes::each_mailbox!(posts);
+crate::mailboxes::each_mailbox!(actions);
 
-impl From<GroupsEvent> for Post {
-    fn from(event: GroupsEvent) -> Post {
-        Post::Groups(CoordinatorEvent::Own(event))
+impl From<GroupsEvent> for Action {
+    fn from(event: GroupsEvent) -> Action {
+        Action::Groups(CoordinatorEvent::Own(event))
     }
 }
 
-impl From<TxnEvent> for Post {
-    fn from(event: TxnEvent) -> Post {
-        Post::Transactions(CoordinatorEvent::Own(event))
+impl From<TxnEvent> for Action {
+    fn from(event: TxnEvent) -> Action {
+        Action::Transactions(CoordinatorEvent::Own(event))
     }
 }
 
-impl From<ShareStateEvent> for Post {
-    fn from(event: ShareStateEvent) -> Post {
-        Post::ShareState(CoordinatorEvent::Own(event))
+impl From<ShareStateEvent> for Action {
+    fn from(event: ShareStateEvent) -> Action {
+        Action::ShareState(CoordinatorEvent::Own(event))
     }
 }
 
 /// The mailboxes that send requests to other nodes.
 impl Requester {
     pub const QUORUM: Requester = Requester::new("Quorum", |response| {
-        Post::Quorum(QuorumEvent::Response(response))
+        Action::Quorum(QuorumEvent::Response(response))
     });
     pub const TO_CONTROLLER: Requester = Requester::new("ToController", |response| {
-        Post::ToController(ToControllerEvent::Response(response))
+        Action::ToController(ToControllerEvent::Response(response))
     });
     pub const FOLLOWERS: Requester = Requester::new("Followers", |response| {
-        Post::Followers(FollowersEvent::Response(response))
+        Action::Followers(FollowersEvent::Response(response))
     });
     pub const CATCH_UP: Requester = Requester::new("CatchUp", |response| {
-        Post::CatchUp(CatchUpEvent::Response(response))
+        Action::CatchUp(CatchUpEvent::Response(response))
     });
     /// The transaction coordinator, for verification requests to other coordinators.
     pub const VERIFICATION: Requester =

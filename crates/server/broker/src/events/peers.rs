@@ -15,7 +15,7 @@ pub use milena_connection::{RawResponse, PeerRequest, CallError};
 use milena_connection::{Call, LinkOptions};
 use milena_protocol::Request;
 
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 
 /// The maximum number of queued and in-flight calls per connection. Further calls fail with [`CallError::Overloaded`].
 const CALLS_MAX: usize = 1000;
@@ -122,12 +122,12 @@ pub enum PeerAddress {
 #[derive(Clone, Copy)]
 pub struct Requester {
     name: &'static str,
-    post: fn(PeerResponse) -> Post,
+    to_action: fn(PeerResponse) -> Action,
 }
 
 impl Requester {
-    pub const fn new(name: &'static str, post: fn(PeerResponse) -> Post) -> Requester {
-        Requester { name, post }
+    pub const fn new(name: &'static str, to_action: fn(PeerResponse) -> Action) -> Requester {
+        Requester { name, to_action }
     }
 }
 
@@ -227,7 +227,7 @@ impl PeerResponse {
     }
 
     /// Converts this into an event for the requesting mailbox.
-    pub fn into_post(self) -> Post {
-        (self.requester.post)(self)
+    pub fn into_action(self) -> Action {
+        (self.requester.to_action)(self)
     }
 }

@@ -11,7 +11,7 @@ use milena_coordinator::Response;
 use milena_disk::FileSlice;
 use milena_protocol::{ApiKey, EncodeError, EnvelopeResponse, Message, Writer};
 
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::peers::PeerCall;
 
 /// Identifies a connection. Ids are never reused.
@@ -137,7 +137,7 @@ impl Enveloped {
 #[derive(Debug, Default)]
 pub struct Outbox {
     pub replies: Vec<(ReplyTo, Reply)>,
-    pub posts: Vec<Post>,
+    pub actions: Vec<Action>,
     /// Whether the last request was a fetch from another node. Those are counted separately.
     pub is_follower_fetch: bool,
 }
@@ -147,17 +147,17 @@ impl Outbox {
         self.replies.push((to, to.respond(body, Vec::new())));
     }
 
-    pub fn post(&mut self, post: impl Into<Post>) {
-        self.posts.push(post.into());
+    pub fn post(&mut self, action: impl Into<Action>) {
+        self.actions.push(action.into());
     }
 
     /// Sends a request to another node. The result is posted to the mailbox that the call names.
     pub fn call(&mut self, call: PeerCall) {
-        self.posts.push(Post::Call(Box::new(call)));
+        self.actions.push(Action::Call(Box::new(call)));
     }
 
     pub fn is_empty(&self) -> bool {
-        self.replies.is_empty() && self.posts.is_empty()
+        self.replies.is_empty() && self.actions.is_empty()
     }
 }
 

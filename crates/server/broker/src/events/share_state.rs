@@ -67,26 +67,26 @@ pub trait StateCall: fmt::Debug + Send {
     fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox);
 }
 
-/// Sends a request about the state of a share partition. `then` runs on the share coordinator mailbox and may only
+/// Sends a request about the state of a share partition. `callback` runs on the share coordinator mailbox and may only
 /// reply or post.
 pub(crate) fn request_state<R: StateRequest>(
     of: SharePartition,
     data: R::PartitionData,
     until: Instant,
-    then: impl FnOnce(Result<R::PartitionResult, ErrorCode>, &mut Outbox) + Send + 'static,
+    callback: impl FnOnce(Result<R::PartitionResult, ErrorCode>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
-    let then = Box::new(then);
-    let call = Call::<R> { of, data, then };
+    let callback = Box::new(callback);
+    let call = Call::<R> { of, data, callback };
     out.post(ShareStateEvent::Request(Box::new(call), until));
 }
 
-type Then<T> = Box<dyn FnOnce(Result<T, ErrorCode>, &mut Outbox) + Send>;
+type StateCallback<T> = Box<dyn FnOnce(Result<T, ErrorCode>, &mut Outbox) + Send>;
 
 struct Call<R: StateRequest> {
     of: SharePartition,
     data: R::PartitionData,
-    then: Then<R::PartitionResult>,
+    callback: StateCallback<R::PartitionResult>,
 }
 
 impl<R: StateRequest> fmt::Debug for Call<R> {
@@ -133,16 +133,16 @@ impl<R: StateRequest> StateCall for Call<R> {
         if may_wait && result.as_ref().err().is_some_and(|error| is_passing(*error)) {
             return Some(self);
         }
-        (self.then)(result, out);
+        (self.callback)(result, out);
         None
     }
 
     fn go_on_unstored(self: Box<Self>, out: &mut Outbox) {
-        (self.then)(Ok(R::unstored(self.of.partition)), out);
+        (self.callback)(Ok(R::unstored(self.of.partition)), out);
     }
 
     fn give_up(self: Box<Self>, error: ErrorCode, out: &mut Outbox) {
-        (self.then)(Err(error), out);
+        (self.callback)(Err(error), out);
     }
 }
 
@@ -158,13 +158,13 @@ fn is_passing(error: ErrorCode) -> bool {
 }
 
 /// A callback for another broker's response. It may only reply or post.
-pub type ThenOfPeer = Box<dyn FnOnce(PeerResponse, &mut Outbox) + Send>;
+pub type PeerCallback = Box<dyn FnOnce(PeerResponse, &mut Outbox) + Send>;
 
 /// A request to another broker, with its callback.
 pub struct OwnCall {
     /// Builds the call from the tag that will identify its response.
     pub call: Box<dyn FnOnce(u64) -> PeerCall + Send>,
-    pub then: ThenOfPeer,
+    pub callback: PeerCallback,
 }
 
 impl fmt::Debug for OwnCall {
@@ -173,13 +173,13 @@ impl fmt::Debug for OwnCall {
     }
 }
 
-/// Sends any request to another broker, using at most the given version. `then` may only reply or post.
+/// Sends any request to another broker, using at most the given version. `callback` may only reply or post.
 pub(crate) fn call_broker<R: Request>(
     to: BrokerId,
     request: R,
     version_max: i16,
     deadline: Instant,
-    then: impl FnOnce(Result<R::Response, CallError>, &mut Outbox) + Send + 'static,
+    callback: impl FnOnce(Result<R::Response, CallError>, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
     let call = move |number| {
@@ -192,6 +192,6 @@ pub(crate) fn call_broker<R: Request>(
     };
     out.post(ShareStateEvent::Call(OwnCall {
         call: Box::new(call),
-        then: Box::new(|response, out| then(response.decode::<R>(), out)),
+        callback: Box::new(|response, out| callback(response.decode::<R>(), out)),
     }));
 }

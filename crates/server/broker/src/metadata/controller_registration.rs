@@ -10,7 +10,7 @@ use milena_protocol::controller_registration_request as controller;
 
 use tracing::warn;
 
-use crate::events::controller_call::{ControllerCall, Then};
+use crate::events::controller_call::{ControllerCall, ControllerCallback};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 
@@ -18,7 +18,7 @@ use crate::events::reply::Outbox;
 #[derive(Debug)]
 pub(super) struct ToLifecycle;
 
-impl Then for ToLifecycle {
+impl ControllerCallback for ToLifecycle {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
         match response {
             ControllerResponse::BrokerRegistration(body) => {

@@ -15,7 +15,7 @@ use milena_protocol::{
 use tracing::{info, warn};
 
 use crate::events::controller_call::ControllerCall;
-use crate::events::mailbox::{Mailbox, Post};
+use crate::events::mailbox::{Mailbox, Action};
 use crate::events::metadata::{LifecycleEvent, ToControllerEvent};
 use crate::events::reply::Outbox;
 use crate::metadata::controller_registration::{ControllerRegistrationState, ToLifecycle};
@@ -250,7 +250,7 @@ impl Lifecycle {
         self.registered_at_offset = Offset(response.broker_epoch);
         self.state = LifecycleState::CatchingUp;
         info!(epoch = self.epoch, "registered with the controller");
-        out.post(Post::BrokerEpoch(self.epoch));
+        out.post(Action::BrokerEpoch(self.epoch));
         self.beat(now, out);
     }
 
@@ -297,7 +297,7 @@ impl Lifecycle {
         if self.stopping && response.should_shut_down {
             self.state = LifecycleState::Gone;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
-            out.post(Post::Left);
+            out.post(Action::Left);
             return;
         }
         if self.state == LifecycleState::Leaving {
@@ -320,7 +320,7 @@ impl Lifecycle {
         let serves = self.state == LifecycleState::Running && self.is_seen_unfenced;
         if serves && !std::mem::replace(&mut self.lets_in, true) {
             self.serve_until = Instant::NEVER;
-            out.post(Post::Unfenced);
+            out.post(Action::Unfenced);
         }
     }
 
@@ -337,7 +337,7 @@ impl Lifecycle {
         self.state = LifecycleState::Leaving;
         if self.epoch < 0 {
             self.state = LifecycleState::Gone;
-            return out.post(Post::Left);
+            return out.post(Action::Left);
         }
         self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
         self.beat(now, out);
@@ -427,7 +427,7 @@ impl Mailbox for Lifecycle {
             LifecycleEvent::LogsLoaded => {
                 self.logs_loaded = true;
                 if self.registration.is_none() {
-                    out.post(Post::Unfenced);
+                    out.post(Action::Unfenced);
                 }
                 if matches!(
                     self.state,
@@ -470,14 +470,14 @@ impl Mailbox for Lifecycle {
         ] {
             if *until <= now.mono {
                 *until = Instant::NEVER;
-                out.post(Post::Halt(reason.into()));
+                out.post(Action::Halt(reason.into()));
             }
         }
         if self.leave_until <= now.mono {
             warn!("no controller responds: the node stops while it may still lead partitions");
             self.state = LifecycleState::Gone;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
-            out.post(Post::Left);
+            out.post(Action::Left);
         }
         if self.controller_again <= now.mono {
             self.controller_again = Instant::NEVER;
@@ -557,9 +557,9 @@ mod tests {
         out = Outbox::default();
         assert!(life.deadline() <= now.mono + Duration::from_secs(60));
         life.tick(Now::from_millis(59_000, 0), &mut out);
-        assert!(!out.posts.iter().any(|post| matches!(post, Post::Halt(_))));
+        assert!(!out.actions.iter().any(|action| matches!(action, Action::Halt(_))));
         life.tick(Now::from_millis(60_000, 0), &mut out);
-        assert!(out.posts.iter().any(|post| matches!(post, Post::Halt(_))));
+        assert!(out.actions.iter().any(|action| matches!(action, Action::Halt(_))));
     }
 
     /// The second at which a broker halts within ten minutes, if `progress` gives the quorum's state at each second.
@@ -572,7 +572,7 @@ mod tests {
             let (mut out, now) = (Outbox::default(), Now::from_millis(*at as u64 * 1000, 0));
             life.step(refused(code), now, &mut out);
             life.tick(now, &mut out);
-            out.posts.iter().any(|post| matches!(post, Post::Halt(_)))
+            out.actions.iter().any(|action| matches!(action, Action::Halt(_)))
         })
     }
 
@@ -598,8 +598,8 @@ mod tests {
 
     /// The incarnation id and previous broker epoch of the last registration sent.
     fn registered_as(out: &mut Outbox) -> (Uuid, i64) {
-        match out.posts.pop() {
-            Some(Post::ToController(ToControllerEvent::Call(call))) => match call.request {
+        match out.actions.pop() {
+            Some(Action::ToController(ToControllerEvent::Call(call))) => match call.request {
                 crate::events::controller_call::QuorumRequest::Controller(request, _) => match *request {
                     ControllerRequest::BrokerRegistration(request) => {
                         (request.incarnation_id, request.previous_broker_epoch)
@@ -625,13 +625,13 @@ mod tests {
                 ..BrokerRegistrationResponse::default()
             }));
             let lacks_records = LifecycleEvent::LogsLackRecords(second);
-            let (first, then) = if comes_early {
+            let (first, next) = if comes_early {
                 (lacks_records, registered)
             } else {
                 (registered, lacks_records)
             };
             life.step(first, now, &mut out);
-            life.step(then, now, &mut out);
+            life.step(next, now, &mut out);
             life.tick(now, &mut out);
             // The controller now has epoch 9 instead of the marker's epoch 5.
             assert_eq!(registered_as(&mut out), (second, 5));
@@ -641,7 +641,7 @@ mod tests {
     #[test]
     fn a_stopping_broker_waits_only_while_a_controller_responds() {
         let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        let has_left = |out: &Outbox| out.posts.iter().any(|post| matches!(post, Post::Left));
+        let has_left = |out: &Outbox| out.actions.iter().any(|action| matches!(action, Action::Left));
         life.step(LifecycleEvent::ControllerReady, now, &mut out);
         let registered = BrokerRegistrationResponse {
             broker_epoch: 9,
@@ -675,10 +675,10 @@ mod tests {
         assert!(life.deadline() > now.mono && life.deadline() < Instant::NEVER);
         out = Outbox::default();
         life.step(LifecycleEvent::Stop, now, &mut out);
-        assert!(matches!(out.posts[..], [Post::Left]));
+        assert!(matches!(out.actions[..], [Action::Left]));
         // A late response changes nothing.
         life.step(refused(ErrorCode::None), now, &mut out);
         assert_eq!(life.state(), LifecycleState::Gone);
-        assert_eq!(out.posts.len(), 1);
+        assert_eq!(out.actions.len(), 1);
     }
 }

@@ -351,7 +351,7 @@ mod tests {
     use milena_protocol::{FetchResponse, ListOffsetsResponse, Message, ResponseHeader, Writer};
 
     use super::*;
-    use crate::events::mailbox::Post;
+    use crate::events::mailbox::Action;
     use crate::events::peers::RawResponse;
 
     /// A log: the start offset of each leader epoch, and the log start and end offsets.
@@ -437,8 +437,8 @@ mod tests {
     }
 
     fn sent(out: &mut Outbox) -> PeerCall {
-        match (out.posts.pop(), out.posts.is_empty()) {
-            (Some(Post::Call(call)), true) => *call,
+        match (out.actions.pop(), out.actions.is_empty()) {
+            (Some(Action::Call(call)), true) => *call,
             other => panic!("one call is made at a time: {other:?}"),
         }
     }

@@ -146,7 +146,7 @@ mod tests {
     use milena_protocol::{ApiKey, BrokerHeartbeatRequest};
 
     use super::*;
-    use crate::events::mailbox::Post;
+    use crate::events::mailbox::Action;
     use crate::events::peers::RawResponse;
 
     fn beat(probes: &mut Probes, connection: u64, at: Now, out: &mut Outbox) {
@@ -168,8 +168,8 @@ mod tests {
 
     /// The one probe that was sent.
     fn sent(out: &mut Outbox) -> PeerCall {
-        match (out.posts.pop(), out.posts.is_empty()) {
-            (Some(Post::Call(call)), true) => *call,
+        match (out.actions.pop(), out.actions.is_empty()) {
+            (Some(Action::Call(call)), true) => *call,
             other => panic!("{other:?}"),
         }
     }
@@ -185,13 +185,13 @@ mod tests {
         beat(&mut probes, 7, at(1), &mut out);
         let first = sent(&mut out);
         beat(&mut probes, 7, at(2), &mut out);
-        assert!(out.posts.is_empty(), "one is under way");
+        assert!(out.actions.is_empty(), "one is under way");
         probes.on_response(&first.end(there()), at(3), &mut out);
         beat(&mut probes, 7, at(4), &mut out);
-        assert!(out.posts.is_empty(), "it was reached");
+        assert!(out.actions.is_empty(), "it was reached");
 
         probes.hung_up(ConnectionId(8), at(5), &mut out);
-        assert!(out.posts.is_empty(), "it is not the owner");
+        assert!(out.actions.is_empty(), "it is not the owner");
         probes.hung_up(ConnectionId(7), at(6), &mut out);
         let second = sent(&mut out);
         probes.on_response(&second.end(Err(CallError::Unreachable)), at(7), &mut out);

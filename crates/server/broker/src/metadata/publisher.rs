@@ -43,7 +43,7 @@ use milena_replica::fetcher::FetchPosition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, LogEvent};
-use crate::events::mailbox::{Mailbox, Post};
+use crate::events::mailbox::{Mailbox, Action};
 use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
 use crate::events::replication::{FollowersEvent, Following, InSyncEvent};
 use crate::events::reply::Outbox;
@@ -369,19 +369,19 @@ impl Publisher {
         let elected = change.new.filter(|p| p.leader == self.me().0);
         if elected.is_none() || self.missed_a_leader(change) {
             let resigned = LogEvent::Resigned { shard, epoch };
-            out.posts.extend(topics::coordinator_action(topic, resigned));
+            out.actions.extend(topics::coordinator_action(topic, resigned));
         }
         if let Some(elected) = elected {
             let epoch = Epoch(elected.leader_epoch);
             let elected = LogEvent::Elected { shard, epoch };
-            out.posts.extend(topics::coordinator_action(topic, elected));
+            out.actions.extend(topics::coordinator_action(topic, elected));
         }
     }
 
     /// Makes a coordinator drop a shard whose log was missing. A failed load is not repeated in the same epoch.
     fn reset_coordinator(topic: &str, shard: i32, out: &mut Outbox) {
         let resigned = LogEvent::Resigned { shard, epoch: None };
-        out.posts.extend(topics::coordinator_action(topic, resigned));
+        out.actions.extend(topics::coordinator_action(topic, resigned));
     }
 
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
@@ -411,7 +411,7 @@ impl Publisher {
 
     fn halt(&mut self, reason: String, out: &mut Outbox) {
         self.stopped = true;
-        out.post(Post::Halt(reason));
+        out.post(Action::Halt(reason));
     }
 }
 

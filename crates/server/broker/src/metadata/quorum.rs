@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::events::controller_call::{ControllerCall, QuorumRequest};
-use crate::events::mailbox::{Mailbox, Post};
+use crate::events::mailbox::{Mailbox, Action};
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
@@ -155,7 +155,7 @@ impl Quorum {
     fn halt_on(&mut self, done: Result<(), Fault>, out: &mut Outbox) {
         if let Err(fault) = done {
             self.finished = true;
-            out.post(Post::Halt(format!("the metadata log failed: {fault}")));
+            out.post(Action::Halt(format!("the metadata log failed: {fault}")));
         }
     }
 
@@ -289,7 +289,7 @@ impl Quorum {
         let mut at = image.provenance.offset + 1;
         if at < self.raft.log().start_offset() {
             let reason = "the published metadata is older than the log";
-            out.post(Post::Halt(reason.to_owned()));
+            out.post(Action::Halt(reason.to_owned()));
             return Err(Fault::corrupt(reason));
         }
         let mut loader = Loader::new(image);

@@ -165,7 +165,7 @@ impl ToController {
         now: Now,
         out: &mut Outbox,
     ) {
-        if let (Some(client), None) = (&call.client, &call.then)
+        if let (Some(client), None) = (&call.client, &call.callback)
             && client.filters.is_empty()
             && client.caller.to.throttle_time_ms == 0
             && !may_hold_back(call.request.api())

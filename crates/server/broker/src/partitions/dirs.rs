@@ -17,7 +17,7 @@ use milena_replica::AppendRefused;
 use tracing::{error, info, warn};
 
 use super::Partitions;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::MovesEvent;
@@ -368,7 +368,7 @@ impl Partitions {
         out.post(LifecycleEvent::DirectoryFailed(dir.id));
         if !self.dirs.any_online() {
             let reason = "every log directory has failed".to_owned();
-            out.post(Post::Halt(reason));
+            out.post(Action::Halt(reason));
         }
     }
 

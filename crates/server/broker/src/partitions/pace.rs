@@ -159,12 +159,12 @@ impl PaceWatch {
             );
         }
         if before == SILENT && stage < SILENT {
-            let then = if dir.is_offline() {
+            let suffix = if dir.is_offline() {
                 "; it stays offline until the next restart"
             } else {
                 ""
             };
-            info!("log directory {path} is responding again{then}");
+            info!("log directory {path} is responding again{suffix}");
             if std::mem::take(&mut self.gave_way) {
                 out.post(LifecycleEvent::GivesWay(false));
             }

@@ -47,23 +47,23 @@ impl RemoteLookup {
 }
 
 impl RemoteReads {
-    /// Searches both tiers, and calls `then` with the result.
+    /// Searches both tiers, and calls `callback` with the result.
     pub(crate) fn look_up(
         self: &Arc<Self>,
         lookup: RemoteLookup,
-        then: impl FnOnce(LookupOutcome, Now, &mut Outbox) + Send + 'static,
+        callback: impl FnOnce(LookupOutcome, Now, &mut Outbox) + Send + 'static,
         out: &mut Outbox,
     ) {
         let (reads, hosted) = (self.clone(), lookup.hosted.clone());
         let dir = hosted.dir();
-        let then = move |result: Result<LookupOutcome, Unreadable>, now: Now, out: &mut Outbox| {
+        let callback = move |result: Result<LookupOutcome, Unreadable>, now: Now, out: &mut Outbox| {
             let outcome = result.unwrap_or_else(|error| {
                 reads.report(&hosted, "look up an offset in remote storage", &error, now);
                 Err(error.code().into())
             });
-            then(outcome, now, out);
+            callback(outcome, now, out);
         };
-        spawn(dir, self.clone().search(lookup), then, out);
+        spawn(dir, self.clone().search(lookup), callback, out);
     }
 
     async fn search(self: Arc<Self>, request: RemoteLookup) -> Result<LookupOutcome, Unreadable> {

@@ -238,9 +238,9 @@ impl RemoteReads {
         if is_new {
             let (reads, hosted, dir) = (self.clone(), hosted.clone(), hosted.dir());
             let work = self.clone().fetch(key, log, segment, next, range, cached);
-            let then =
+            let callback =
                 move |result, now, out: &mut Outbox| reads.finish(key, &hosted, result, now, out);
-            spawn(dir, work, then, out);
+            spawn(dir, work, callback, out);
         }
         Err(RemoteRead::Pending)
     }

@@ -5,28 +5,28 @@ use std::fmt;
 use milena_base::Now;
 
 use crate::events::coordinators::Deferred;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 
-/// Calls `then` with the result of `work`. `dir` is the log directory that `then` may read.
+/// Calls `callback` with the result of `work`. `dir` is the log directory that `callback` may read.
 pub(crate) fn spawn<T: Send + 'static>(
     dir: usize,
     work: impl Future<Output = T> + Send + 'static,
-    then: impl FnOnce(T, Now, &mut Outbox) + Send + 'static,
+    callback: impl FnOnce(T, Now, &mut Outbox) + Send + 'static,
     out: &mut Outbox,
 ) {
     let task = async move {
         let result = work.await;
-        let then = move |now: Now, out: &mut Outbox| then(result, now, out);
-        Post::Deferred(Box::new(Continuation { dir, then }))
+        let callback = move |now: Now, out: &mut Outbox| callback(result, now, out);
+        Action::Deferred(Box::new(Continuation { dir, callback }))
     };
-    out.posts.push(Post::Remote(RemoteTask(Box::pin(task))));
+    out.actions.push(Action::Remote(RemoteTask(Box::pin(task))));
 }
 
 struct Continuation<F> {
     dir: usize,
-    then: F,
+    callback: F,
 }
 
 impl<F> fmt::Debug for Continuation<F> {
@@ -41,6 +41,6 @@ impl<F: FnOnce(Now, &mut Outbox) + Send> Deferred for Continuation<F> {
     }
 
     fn carry_out(self: Box<Self>, now: Now, out: &mut Outbox) {
-        (self.then)(now, out);
+        (self.callback)(now, out);
     }
 }

@@ -16,7 +16,7 @@ use milena_replica::{IsrResult, IsrProposal};
 use tracing::{info, warn};
 
 use crate::broker::Broker;
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::Outbox;
@@ -32,7 +32,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 struct ToInSync(u64);
 
-impl Then for ToInSync {
+impl ControllerCallback for ToInSync {
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
         if let ControllerResponse::AlterPartition(body) = response {
             out.post(InSyncEvent::Response(self.0, Box::new(body)));
@@ -158,8 +158,8 @@ impl InSync {
         let request = request(&broker.view, &proposals);
         self.in_flight = Some((proposals, now.mono + REQUEST_TIMEOUT));
         self.request_number += 1;
-        let then = Arc::new(ToInSync(self.request_number));
-        self.broker.view.call_controller(request, Some(then), out);
+        let callback = Arc::new(ToInSync(self.request_number));
+        self.broker.view.call_controller(request, Some(callback), out);
     }
 
     fn on_response(&mut self, response: &AlterPartitionResponse, now: Now, out: &mut Outbox) {

@@ -10,12 +10,12 @@ use crate::events::reply::Outbox;
 /// The error code of each partition.
 pub(crate) type PartitionErrors = Vec<(TopicIdPartition, ErrorCode)>;
 /// Receives the results.
-pub(crate) type Then = Box<dyn FnOnce(PartitionErrors, Now, &mut Outbox) + Send>;
+pub(crate) type AckCallback = Box<dyn FnOnce(PartitionErrors, Now, &mut Outbox) + Send>;
 
 struct Open {
     missing: usize,
     results: PartitionErrors,
-    then: Option<Then>,
+    callback: Option<AckCallback>,
 }
 
 /// One partition's pending part of the response.
@@ -31,12 +31,12 @@ impl fmt::Debug for AckResult {
 }
 
 impl AckResult {
-    /// Creates one for each partition. `then` is called with all their results and those in `known`.
-    pub fn of_each(ids: &[TopicIdPartition], known: PartitionErrors, then: Then) -> Vec<AckResult> {
+    /// Creates one for each partition. `callback` is called with all their results and those in `known`.
+    pub fn of_each(ids: &[TopicIdPartition], known: PartitionErrors, callback: AckCallback) -> Vec<AckResult> {
         let state = Arc::new(Mutex::new(Open {
             missing: ids.len(),
             results: known,
-            then: Some(then),
+            callback: Some(callback),
         }));
         let result = ids.iter().map(|id| AckResult {
             id: *id,
@@ -53,10 +53,10 @@ impl AckResult {
             return;
         }
         let results = std::mem::take(&mut open.results);
-        let then = open.then.take();
+        let callback = open.callback.take();
         drop(open);
-        if let Some(then) = then {
-            then(results, now, out);
+        if let Some(callback) = callback {
+            callback(results, now, out);
         }
     }
 }

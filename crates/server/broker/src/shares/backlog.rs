@@ -16,7 +16,7 @@ use super::Shares;
 use super::batches::time_at;
 use super::leader::{deliveries_of, readable_to, remote_start_lookup};
 use crate::events::coordinators::Deferred;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::request_state;
 use crate::partitions::hosted::Hosted;
@@ -36,7 +36,7 @@ pub(crate) struct Dated {
 pub(crate) type BacklogCounts = [Dated; 4];
 
 /// The callback that receives the computed backlog.
-pub(crate) type Then = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
+pub(crate) type BacklogCallback = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
 
 impl Shares {
     /// Computes the backlog of a group in one partition.
@@ -44,7 +44,7 @@ impl Shares {
         self: &Arc<Self>,
         group: &Str,
         id: TopicIdPartition,
-        then: Then,
+        callback: BacklogCallback,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -55,7 +55,7 @@ impl Shares {
         });
         let (hosted, epoch) = match led {
             Ok(led) => led,
-            Err(code) => return then(Err(code), out),
+            Err(code) => return callback(Err(code), out),
         };
         let of = SharePartition::new(group, id.topic_id, id.partition);
         let leader = self.registry.leaders().get(&of).cloned();
@@ -66,7 +66,7 @@ impl Shares {
             })
         });
         if let Some(backlog) = known {
-            return then(Ok(dated(&hosted, backlog)), out);
+            return callback(Ok(dated(&hosted, backlog)), out);
         }
         let data = ReadState {
             partition: of.partition,
@@ -74,18 +74,18 @@ impl Shares {
         };
         let until = now.mono + COORDINATOR_TIMEOUT;
         let (shares, place) = (self.clone(), of.clone());
-        let then = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
-            Ok(read) => out.posts.push(Post::Deferred(Box::new(Stored {
+        let callback = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
+            Ok(read) => out.actions.push(Action::Deferred(Box::new(Stored {
                 shares,
                 of: place,
                 hosted,
                 epoch,
                 read,
-                then,
+                callback,
             }))),
-            Err(code) => then(Err(code), out),
+            Err(code) => callback(Err(code), out),
         };
-        request_state::<ReadShareGroupStateRequest>(of, data, until, then, out);
+        request_state::<ReadShareGroupStateRequest>(of, data, until, callback, out);
     }
 }
 
@@ -106,7 +106,7 @@ struct Stored {
     hosted: Arc<Hosted>,
     epoch: Epoch,
     read: StateRead,
-    then: Then,
+    callback: BacklogCallback,
 }
 
 impl fmt::Debug for Stored {
@@ -146,6 +146,6 @@ impl Stored {
             let to = readable_to(&self.hosted, &rules).0;
             dated(&self.hosted, deliveries.backlog(to, now))
         });
-        (self.then)(outcome, out);
+        (self.callback)(outcome, out);
     }
 }

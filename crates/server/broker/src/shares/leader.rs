@@ -24,7 +24,7 @@ use super::dead_letters::DeadLetterWrite;
 use super::group_rules::{AllRules, GroupRules};
 use super::waiting_fetch::WaitingFetch;
 use crate::events::coordinators::Deferred;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::request_state;
 use crate::partitions::Partitions;
@@ -226,9 +226,9 @@ impl ShareLeader {
             leader_epoch: self.epoch.0,
         };
         let this = self.clone();
-        let then = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
+        let callback = move |read, out: &mut Outbox| this.post(Event::Loaded(read), out);
         let until = now.mono + COORDINATOR_TIMEOUT;
-        request_state::<ReadShareGroupStateRequest>(self.of.clone(), data, until, then, out);
+        request_state::<ReadShareGroupStateRequest>(self.of.clone(), data, until, callback, out);
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -237,8 +237,8 @@ impl ShareLeader {
 
     fn post(self: &Arc<Self>, event: Event, out: &mut Outbox) {
         let leader = self.clone();
-        out.posts
-            .push(Post::Deferred(Box::new(LeaderTask { leader, event })));
+        out.actions
+            .push(Action::Deferred(Box::new(LeaderTask { leader, event })));
     }
 
     /// A counter by which a fetch detects changes between its attempt and its parking.
@@ -360,10 +360,10 @@ impl ShareLeader {
         match (read, search) {
             (Ok(read), Some(search)) => {
                 let leader = self.clone();
-                let then = move |found: LookupOutcome, _: Now, out: &mut Outbox| {
+                let callback = move |found: LookupOutcome, _: Now, out: &mut Outbox| {
                     leader.post(Event::Located(read, found), out)
                 };
-                self.remote().look_up(search, then, out);
+                self.remote().look_up(search, callback, out);
             }
             (read, _) => self.loaded(read, None, now, out),
         }
@@ -545,12 +545,12 @@ impl ShareLeader {
             first_dead: write.dead.first.unwrap_or(-1),
         };
         let leader = self.clone();
-        let then = move |outcome: Result<_, ErrorCode>, out: &mut Outbox| {
+        let callback = move |outcome: Result<_, ErrorCode>, out: &mut Outbox| {
             let error = outcome.err().unwrap_or(ErrorCode::None);
             leader.post(Event::Written(write.number, error), out);
         };
         let until = now.mono + COORDINATOR_TIMEOUT;
-        request_state::<WriteShareGroupStateRequest>(self.of.clone(), data, until, then, out);
+        request_state::<WriteShareGroupStateRequest>(self.of.clone(), data, until, callback, out);
     }
 
     /// Reports that the dead letters were written, or can never be written.

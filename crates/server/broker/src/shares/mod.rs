@@ -18,11 +18,11 @@ use milena_protocol::Str;
 use milena_share::{Acknowledgement, SharePartition};
 
 use crate::events::coordinators::Deferred;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
-use ack_result::{AckResult, PartitionErrors, Then};
+use ack_result::{AckResult, PartitionErrors, AckCallback};
 use group_rules::{AllRules, GroupRules};
 use leader::{Registry, ShareLeader};
 use sessions::{Member, Sessions};
@@ -107,13 +107,13 @@ impl Shares {
         fetch.go(now, out);
     }
 
-    /// Applies a member's acknowledgements, and calls `then` once all of them are stored or have failed.
+    /// Applies a member's acknowledgements, and calls `callback` once all of them are stored or have failed.
     pub(crate) fn acknowledge(
         &self,
         member: &Member,
         acks: Vec<PartitionAcks<'_>>,
         mut known: PartitionErrors,
-        then: Then,
+        callback: AckCallback,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -125,10 +125,10 @@ impl Shares {
             }
         }
         if found.is_empty() {
-            return then(known, now, out);
+            return callback(known, now, out);
         }
         let ids: Vec<_> = found.iter().map(|(_, partition)| partition.id).collect();
-        let results = AckResult::of_each(&ids, known, then);
+        let results = AckResult::of_each(&ids, known, callback);
         for ((leader, partition), result) in found.iter().zip(results) {
             leader.acknowledge(result, &member.id, &partition.all, now, out);
         }
@@ -226,8 +226,8 @@ impl Deferred for HungUp {
 
 impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
-    pub fn hung_up(self: &Arc<Self>, connection: ConnectionId) -> Option<Post> {
+    pub fn hung_up(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
         let is_used = !self.sessions.of_connection(connection).is_empty();
-        is_used.then(|| Post::Deferred(Box::new(HungUp(self.clone(), connection))))
+        is_used.then(|| Action::Deferred(Box::new(HungUp(self.clone(), connection))))
     }
 }

@@ -14,7 +14,7 @@ use super::group_rules::GroupRules;
 use super::leader::{ShareLeader, readable_to};
 use crate::events::caller::Caller;
 use crate::events::coordinators::Deferred;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
 use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead};
@@ -102,8 +102,8 @@ struct Deadline(Arc<WaitingFetch>);
 impl Parked for Deadline {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
-            out.posts
-                .push(Post::Deferred(Box::new(Expired(self.0.clone()))));
+            out.actions
+                .push(Action::Deferred(Box::new(Expired(self.0.clone()))));
         }
     }
 

@@ -40,7 +40,7 @@ macro_rules! create {
 
 macro_rules! parts {
     ($($field:ident: $mailbox:ty {
-        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $(new: $new:expr,)?
+        action: $action:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $(new: $new:expr,)?
     })*) => {
         /// A node that is ready to run. Each mailbox, or each of its shards, needs a thread.
         pub struct Parts {

@@ -47,8 +47,8 @@ pub(crate) struct LoadHistory {
 impl LoadHistory {
     /// Adds a sample for the interval since the previous reading.
     pub fn record(&mut self, reading: Reading, now: Instant) {
-        if let Some((then, before)) = self.previous.take() {
-            self.add(&before, &reading, now.since(then), now);
+        if let Some((previous_at, before)) = self.previous.take() {
+            self.add(&before, &reading, now.since(previous_at), now);
         }
         self.previous = Some((now, reading));
     }

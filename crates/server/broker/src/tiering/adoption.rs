@@ -18,8 +18,8 @@ use tracing::info;
 
 use super::Manager;
 use crate::counts::tiering::Activity;
-use crate::events::controller_call::Then;
-use crate::events::mailbox::Post;
+use crate::events::controller_call::ControllerCallback;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
@@ -43,7 +43,7 @@ pub(super) struct Adoption {
 #[derive(Debug, Default)]
 struct Refusal(Mutex<Option<String>>);
 
-impl Then for Refusal {
+impl ControllerCallback for Refusal {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         if let ControllerResponse::IncrementalAlterConfigs(body) = response
             && let Some(result) = body.responses.first().filter(|it| it.error_code != 0)
@@ -79,7 +79,7 @@ impl Manager {
             return Some(Instant::ZERO);
         }
         let storage = self.storage.clone();
-        out.post(Post::Remote(RemoteTask(Box::pin(async move {
+        out.post(Action::Remote(RemoteTask(Box::pin(async move {
             TieringEvent::Marked(mark(&storage, &samples).await).into()
         }))));
         None

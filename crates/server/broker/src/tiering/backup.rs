@@ -18,14 +18,14 @@ use super::health::BackupReporter;
 use crate::broker::Broker;
 use crate::counts::backup::BackupState;
 use crate::events::controller_call::ControllerCall;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::metadata::ToControllerEvent;
 
 pub const BACKUP_INTERVAL: &str = "remote.storage.backup.interval.ms";
 
 /// Starts the backup writer of a broker with remote storage, before its mailboxes run. `post` delivers an effect from
 /// any thread.
-pub fn start_backups(broker: &Broker, post: impl Fn(Post) + Send + Sync + 'static) {
+pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'static) {
     let Some(storage) = broker.remote.storage.clone() else {
         return;
     };
@@ -49,7 +49,7 @@ struct ThisBroker {
     broker: Broker,
     storage: Arc<RemoteStorage>,
     reporter: Mutex<BackupReporter>,
-    post: Box<dyn Fn(Post) + Send + Sync>,
+    post: Box<dyn Fn(Action) + Send + Sync>,
 }
 
 impl Host for ThisBroker {

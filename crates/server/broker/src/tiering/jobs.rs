@@ -17,7 +17,7 @@ use super::options::Backoff;
 use super::topic::explain;
 use super::tracking::Mode;
 use crate::counts::tiering::Activity;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
@@ -429,22 +429,22 @@ impl Manager {
         self.jobs.insert(number, job);
     }
 
-    fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Post {
+    fn upload_task(&self, job: u64, segment: SegmentMetadata, files: ClosedSegment) -> Action {
         let mut counts = self.counts();
         counts.count(&segment.id.topic, |traffic| traffic.copy_requests += 1);
         let storage = self.storage.clone();
-        Post::Remote(RemoteTask(Box::pin(async move {
+        Action::Remote(RemoteTask(Box::pin(async move {
             let result = storage.upload(&segment, files).await;
             TieringEvent::Uploaded { job, result }.into()
         })))
     }
 
-    fn deletion_task(&self, job: u64, segments: Vec<SegmentMetadata>) -> Post {
+    fn deletion_task(&self, job: u64, segments: Vec<SegmentMetadata>) -> Action {
         let (storage, remote) = (
             self.storage.clone(),
             self.remote_log(segments[0].id.partition),
         );
-        Post::Remote(RemoteTask(Box::pin(async move {
+        Action::Remote(RemoteTask(Box::pin(async move {
             let (mut count, mut error) = (0, None);
             while error.is_none() && count < segments.len() && storage.gate().may_delete() {
                 // Without a proof, another broker has already finished the deletion.

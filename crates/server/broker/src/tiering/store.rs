@@ -16,7 +16,7 @@ use super::adoption::Adoption;
 use super::options::Backoff;
 use super::tracking::Mode;
 use crate::counts::tiering::Activity;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::task::RemoteTask;
 use crate::events::tiering::TieringEvent;
@@ -97,7 +97,7 @@ impl Manager {
         samples.extend(self.counts().suspect.take());
         samples.extend(self.next_sample());
         let storage = self.storage.clone();
-        out.post(Post::Remote(RemoteTask(Box::pin(async move {
+        out.post(Action::Remote(RemoteTask(Box::pin(async move {
             let (result, mut segments) = (storage.verify().await, Vec::new());
             for segment in samples.into_iter().filter(|_| result.is_ok()) {
                 // The store's own health reports a failed request.

@@ -340,9 +340,9 @@ impl Cleaner {
         if stats.keyless > 0 {
             warn!(partition = %name, records = stats.keyless, "records without a key were dropped");
         }
-        let (dir, took) = (job.hosted.dir(), now.mono.since(job.begun));
+        let (dir, elapsed) = (job.hosted.dir(), now.mono.since(job.begun));
         let counts = &self.broker.view.counts.cleaner;
-        counts.cleaned(took, stats.bytes_read, stats.bytes_written);
+        counts.cleaned(elapsed, stats.bytes_read, stats.bytes_written);
         job.hosted.set_cleaned_to(cleaned_to);
         self.write_checkpoint(dir, out);
         // The memory is freed before another shard can start a cleaning in its place.

@@ -10,7 +10,7 @@ use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{CreateTopicsRequest, Str};
 use tracing::warn;
 
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::events::reply::Outbox;
 use crate::view::settings::Settings;
 use crate::view::{View, topics};
@@ -47,8 +47,8 @@ pub(crate) fn creation_of(
 /// Requests an internal topic and reports a failure, because groups and transactions cannot work without it.
 pub(crate) fn create_internal(view: &Arc<View>, name: &'static str, now: Now, out: &mut Outbox) {
     if let Some(request) = creation(view, &[name.into()], now) {
-        let then = Arc::new(InternalTopic(view.clone()));
-        view.call_controller(request, Some(then), out);
+        let callback = Arc::new(InternalTopic(view.clone()));
+        view.call_controller(request, Some(callback), out);
     }
 }
 
@@ -60,7 +60,7 @@ impl fmt::Debug for InternalTopic {
     }
 }
 
-impl Then for InternalTopic {
+impl ControllerCallback for InternalTopic {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let ControllerResponse::CreateTopics(body) = response else {
             return;

@@ -9,8 +9,8 @@ use milena_controller::ControllerRequest;
 
 use super::View;
 use super::settings::Settings;
-use crate::events::controller_call::{ControllerCall, Then};
-use crate::events::mailbox::Post;
+use crate::events::controller_call::{ControllerCall, ControllerCallback};
+use crate::events::mailbox::Action;
 use crate::events::metadata::{QuorumEvent, ToControllerEvent};
 use crate::events::peers::{Lane, PeerAddress};
 use crate::events::reply::Outbox;
@@ -20,21 +20,21 @@ impl View {
     pub(crate) fn call_controller(
         &self,
         request: impl Into<ControllerRequest>,
-        then: Option<Arc<dyn Then>>,
+        callback: Option<Arc<dyn ControllerCallback>>,
         out: &mut Outbox,
     ) {
-        let call = Box::new(ControllerCall::own(request, then));
-        out.posts.push(self.route(call));
+        let call = Box::new(ControllerCall::own(request, callback));
+        out.actions.push(self.route(call));
     }
 
     /// Routes to the quorum mailbox if the active controller appears to be local, and otherwise to the controller
     /// channel. A request that may not be forwarded always stays local.
-    pub(crate) fn route(&self, call: Box<ControllerCall>) -> Post {
+    pub(crate) fn route(&self, call: Box<ControllerCall>) -> Action {
         let here = self.active_controller() == self.node().0;
         if here || !call.travels {
-            Post::Quorum(QuorumEvent::Call(call))
+            Action::Quorum(QuorumEvent::Call(call))
         } else {
-            Post::ToController(ToControllerEvent::Call(call))
+            Action::ToController(ToControllerEvent::Call(call))
         }
     }
 

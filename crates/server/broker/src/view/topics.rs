@@ -1,7 +1,7 @@
 //! Topic name validation and internal topics.
 
 use crate::events::coordinators::{CoordinatorEvent, LogEvent};
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 
 /// Topics that clients may not write to or create at will (Kafka's `Topic.isInternal`).
 pub const INTERNAL: [&str; 3] = [
@@ -18,11 +18,11 @@ pub const SHARE_GROUP_STATE: &str = INTERNAL[2];
 const NAME_CHARS_MAX: usize = 249;
 
 /// Routes a partition event to the coordinator that owns the topic. Returns `None` for other topics.
-pub(crate) fn coordinator_action(topic: &str, event: LogEvent) -> Option<Post> {
+pub(crate) fn coordinator_action(topic: &str, event: LogEvent) -> Option<Action> {
     match topic {
-        CONSUMER_OFFSETS => Some(Post::Groups(CoordinatorEvent::Log(event))),
-        TRANSACTION_STATE => Some(Post::Transactions(CoordinatorEvent::Log(event))),
-        SHARE_GROUP_STATE => Some(Post::ShareState(CoordinatorEvent::Log(event))),
+        CONSUMER_OFFSETS => Some(Action::Groups(CoordinatorEvent::Log(event))),
+        TRANSACTION_STATE => Some(Action::Transactions(CoordinatorEvent::Log(event))),
+        SHARE_GROUP_STATE => Some(Action::ShareState(CoordinatorEvent::Log(event))),
         _ => None,
     }
 }

@@ -89,6 +89,6 @@ impl Waiting {
         let shard = id.partition;
         let topic = hosted.partition.name.topic.as_str();
         let moved = LogEvent::HighWatermark { shard };
-        out.posts.extend(topics::coordinator_action(topic, moved));
+        out.actions.extend(topics::coordinator_action(topic, moved));
     }
 }

@@ -9,7 +9,7 @@ use milena_base::{BrokerId, Instant, Now, TopicIdPartition};
 use super::Waiting;
 pub(crate) use super::waiters::WaiterId;
 use super::waiters::Watchable;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::{ConnectionId, Outbox, Reply, ReplyTo};
 use crate::stripes::key_of;
 
@@ -130,7 +130,7 @@ impl Waiting {
     ) -> WaiterId {
         let (id, too_late) = self.waiters.park(of, parked, causes, deadline);
         if too_late {
-            out.post(Post::WaiterDeadline);
+            out.post(Action::WaiterDeadline);
         }
         id
     }
@@ -183,7 +183,7 @@ impl Waiting {
         all
     }
 
-    /// When to call [`Waiting::expire`]. Query it again after each such call and each [`Post::WaiterDeadline`].
+    /// When to call [`Waiting::expire`]. Query it again after each such call and each [`Action::WaiterDeadline`].
     pub fn deadline(&self) -> Option<Instant> {
         self.waiters.watch()
     }

@@ -9,7 +9,7 @@ use milena_base::ErrorCode;
 use milena_controller::ControllerResponse;
 use milena_protocol::{AllocateProducerIdsRequest, InitProducerIdResponse};
 
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::events::coordinators::TxnEvent;
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::view::View;
@@ -106,7 +106,7 @@ impl milena_txn::ProducerIds for ProducerIds {
     }
 }
 
-impl Then for ProducerIds {
+impl ControllerCallback for ProducerIds {
     /// Handles a granted or refused block.
     fn on_response(self: Arc<Self>, response: ControllerResponse, out: &mut Outbox) {
         let ControllerResponse::AllocateProducerIds(response) = response else {

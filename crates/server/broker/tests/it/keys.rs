@@ -292,8 +292,8 @@ fn commit(lone: &mut Lone) -> (i16, u128) {
         }],
         ..Default::default()
     };
-    let (response, took) = timed(lone, 8, &request);
-    (response.topics[0].partitions[0].error_code, took)
+    let (response, elapsed_ms) = timed(lone, 8, &request);
+    (response.topics[0].partitions[0].error_code, elapsed_ms)
 }
 
 fn committed(lone: &mut Lone) -> i64 {
@@ -344,8 +344,8 @@ request.timeout.ms=2500
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let (response, took) = timed(&mut lone, 4, &request);
-    assert_eq!((response.error_code, took), (given_up, 2500));
+    let (response, elapsed_ms) = timed(&mut lone, 4, &request);
+    assert_eq!((response.error_code, elapsed_ms), (given_up, 2500));
 }
 
 /// The previous transaction's markers do not reach the other broker.
@@ -383,9 +383,9 @@ add.partitions.to.txn.retry.backoff.max.ms=700
     let ended = lone.request(on, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
-    let (response, took) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
+    let (response, elapsed_ms) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
     assert_ne!(response.responses[0].partition_responses[0].error_code, 0);
-    assert_eq!(took, 900, "the third try is the first one after 700 ms");
+    assert_eq!(elapsed_ms, 900, "the third try is the first one after 700 ms");
 }
 
 /// A partition's log end offset.

@@ -70,9 +70,9 @@ fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
     create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
     // The follower does not fetch, so it leaves the ISR.
     lone.pass(50_000);
-    let (response, took) = timed(&mut lone, VERSION, &long_poll(OTHER));
+    let (response, elapsed_ms) = timed(&mut lone, VERSION, &long_poll(OTHER));
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
-    assert_eq!(took, 0);
+    assert_eq!(elapsed_ms, 0);
 }
 
 /// Responds to a fetch of partition 0 from offset 0, and to no other request.

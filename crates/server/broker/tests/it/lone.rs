@@ -11,7 +11,7 @@ use milena_auth::{NoKerberos, Principal};
 use milena_base::{Instant, Now, Prng, Timestamp};
 use milena_broker::start::{Bound, Parts, start};
 use milena_broker::{
-    RawResponse, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Post, Reply,
+    RawResponse, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Action, Reply,
     StripedArc, CallError, each_mailbox,
 };
 use milena_config::{NodeConfig, Properties};
@@ -25,13 +25,13 @@ use crate::replica::{CLUSTER, at};
 
 /// The limits on a response's latency and on the number of posts that one event may cause.
 const RESPONSE_MS_MAX: u64 = 10_000;
-const POSTS_MAX: usize = 1_000_000;
+const ACTIONS_MAX: usize = 1_000_000;
 
 /// A complete node without an I/O layer.
 pub struct Lone {
     pub parts: Parts,
     pub now: Now,
-    posts: VecDeque<Post>,
+    actions: VecDeque<Action>,
     responses: BTreeMap<(ConnectionId, u64), Frame>,
     connections: u64,
     requests: u64,
@@ -94,7 +94,7 @@ impl Lone {
         let mut lone = Lone {
             parts,
             now: at(0),
-            posts: VecDeque::new(),
+            actions: VecDeque::new(),
             responses: BTreeMap::new(),
             connections: 0,
             requests: 0,
@@ -115,12 +115,12 @@ impl Lone {
     /// Executes the effects in an outbox, and any that they cause.
     fn take(&mut self, out: Outbox) {
         self.keep(out);
-        for _ in 0..POSTS_MAX {
-            let Some(post) = self.posts.pop_front() else {
+        for _ in 0..ACTIONS_MAX {
+            let Some(action) = self.actions.pop_front() else {
                 return;
             };
             let mut out = Outbox::default();
-            self.step(post, &mut out);
+            self.step(action, &mut out);
             self.keep(out);
         }
         panic!("one thing leads to another without end");
@@ -134,15 +134,15 @@ impl Lone {
                 Reply::Close(reason) => panic!("the connection is closed: {reason}"),
             }
         }
-        self.posts.extend(out.posts);
+        self.actions.extend(out.actions);
     }
 
-    fn step(&mut self, post: Post, out: &mut Outbox) {
+    fn step(&mut self, action: Action, out: &mut Outbox) {
         let (parts, now) = (&mut self.parts, self.now);
         macro_rules! step {
-            ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
-                match post {
-                    $(Post::$post(event) => parts.$field.step(event, now, out),)*
+            ($($field:ident: $mailbox:ty { action: $action:ident($event:ty), $($rest:tt)* })*) => {
+                match action {
+                    $(Action::$action(event) => parts.$field.step(event, now, out),)*
                     effect => self.carry_out(effect, out),
                 }
             };
@@ -150,27 +150,27 @@ impl Lone {
         each_mailbox!(step);
     }
 
-    fn carry_out(&mut self, effect: Post, out: &mut Outbox) {
+    fn carry_out(&mut self, effect: Action, out: &mut Outbox) {
         let (parts, now) = (&self.parts, self.now);
         match effect {
-            Post::Call(call) => {
-                out.post(call.end((self.peers)(&call)).into_post());
+            Action::Call(call) => {
+                out.post(call.end((self.peers)(&call)).into_action());
                 self.calls.push((now, *call));
             }
-            Post::Deferred(work) => work.carry_out(now, out),
-            Post::Large(reply) => reply.send(out),
-            Post::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
-            Post::Unfenced => self.serves = true,
-            Post::WaiterDeadline | Post::Left => {}
-            Post::Halt(reason) => panic!("the node halts: {reason}"),
-            post => unreachable!("{post:?} is for a mailbox"),
+            Action::Deferred(work) => work.carry_out(now, out),
+            Action::Large(reply) => reply.send(out),
+            Action::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
+            Action::Unfenced => self.serves = true,
+            Action::WaiterDeadline | Action::Left => {}
+            Action::Halt(reason) => panic!("the node halts: {reason}"),
+            action => unreachable!("{action:?} is for a mailbox"),
         }
     }
 
     /// Posts an event to a mailbox.
-    pub fn post(&mut self, post: impl Into<Post>) {
+    pub fn post(&mut self, action: impl Into<Action>) {
         let mut out = Outbox::default();
-        out.post(post);
+        out.post(action);
         self.take(out);
     }
 
@@ -226,7 +226,7 @@ impl Lone {
     pub fn hang_up(&mut self, connection: ConnectionId) {
         self.parts.broker.hung_up(connection);
         let mut out = Outbox::default();
-        out.posts
+        out.actions
             .extend(self.parts.broker.shares.hung_up(connection));
         self.take(out);
     }
@@ -301,7 +301,7 @@ impl Lone {
         let (caller, incoming) = self.request(on, ApiKey::Metadata, 0, Bytes::new());
         let quotas = &self.parts.broker.view.quotas;
         let share = quotas.timed(&caller, &incoming).expect("it has a quota");
-        quotas.took(&share, time, self.now.mono);
+        quotas.record_time(&share, time, self.now.mono);
     }
 
     /// Drops uncollected results.

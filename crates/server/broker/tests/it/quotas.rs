@@ -135,7 +135,7 @@ controller.quota.window.size.seconds=5
 }
 
 #[test]
-fn a_consumer_beyond_its_quota_gets_nothing_and_then_all() {
+fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
     let mut lone = Lone::start("");
     let on = lone.connect();
     create(&mut lone, TOPIC, 1, 7);

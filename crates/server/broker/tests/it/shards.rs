@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::{CoordinatorEvent, Lane, Mailbox, Outbox, Post, SurveyEvent};
+use milena_broker::{CoordinatorEvent, Lane, Mailbox, Outbox, Action, SurveyEvent};
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -116,12 +116,12 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
     };
     let is_routed_again = |mailbox: &usize| {
         let on = lone.connect();
-        let Some(Post::Groups(event)) = lone.hand_in(on, 3, &request).posts.pop() else {
+        let Some(Action::Groups(event)) = lone.hand_in(on, 3, &request).actions.pop() else {
             panic!("the request is for the group coordinator");
         };
         let mut out = Outbox::default();
         lone.parts.groups.shards[*mailbox].step(event, lone.now, &mut out);
-        matches!(&out.posts[..], [Post::Groups(CoordinatorEvent::Own(event))]
+        matches!(&out.actions[..], [Action::Groups(CoordinatorEvent::Own(event))]
             if format!("{event:?}").starts_with("TxnOffsetCommit"))
     };
     assert_eq!((0..3).filter(is_routed_again).count(), 2);

@@ -5,7 +5,7 @@ mod limits;
 
 use bytes::Bytes;
 use milena_base::{Timestamp, Uuid};
-use milena_broker::{ConnectionId, Outbox, Post};
+use milena_broker::{ConnectionId, Outbox, Action};
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::initialize_share_group_state_request as initialize;
@@ -385,7 +385,7 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     produce(&mut lone, "t", 1);
     let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut lone, id, topic));
     assert_eq!(a.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
-    let Some(Post::Deferred(departure)) = lone.parts.broker.shares.hung_up(a.on) else {
+    let Some(Action::Deferred(departure)) = lone.parts.broker.shares.hung_up(a.on) else {
         panic!("the member has no session");
     };
     let mut delayed = Outbox::default();
@@ -397,8 +397,8 @@ fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
     lone.pass(1000);
     let early = lone.response::<ShareFetchRequest>(b.on, sequence, 1);
     assert!(early.is_none(), "{early:?}");
-    for post in delayed.posts {
-        lone.post(post);
+    for action in delayed.actions {
+        lone.post(action);
     }
     lone.pass(1000);
     let response = lone.response::<ShareFetchRequest>(b.on, sequence, 1);

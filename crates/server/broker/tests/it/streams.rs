@@ -95,7 +95,7 @@ fn start(more: &str) -> (Lone, ConnectionId) {
 }
 
 #[test]
-fn internal_topics_are_made_and_then_there_is_work() {
+fn tasks_are_assigned_once_internal_topics_are_created() {
     let (mut lone, on) = start("");
     let refused = beat(&mut lone, 0, "__consumer_offsets");
     assert_eq!(refused.error_code, 130, "{refused:?}");

@@ -395,10 +395,10 @@ impl Task {
         let before = self.connection.first_unsent();
         let ended = self.times.sent(before, &self.edge.clock);
         let counts = &self.edge.broker.view.counts.requests;
-        for (timing, took) in ended {
-            counts.took(timing.kind, &took);
+        for (timing, timings) in ended {
+            counts.record_timings(timing.kind, &timings);
             if !self.is_of_quorum() {
-                counts.was_busy(took.local, timing.weight);
+                counts.was_busy(timings.local, timing.weight);
             }
         }
     }

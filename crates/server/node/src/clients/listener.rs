@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{ClientEnd, ListenerKind, Post};
+use milena_broker::{ClientEnd, ListenerKind, Action};
 use milena_web::Sockets;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
     let mut listener = match sockets.into_acceptor() {
         Ok(listener) => listener,
         Err(error) => {
-            return edge.post(Post::Halt(format!("failed to set up a listener: {error}")));
+            return edge.post(Action::Halt(format!("failed to set up a listener: {error}")));
         }
     };
     // Host names in max.connections.per.ip.overrides are looked up before the first connection comes.

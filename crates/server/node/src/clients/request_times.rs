@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{RequestCounts, RequestKind, Timing, Took};
+use milena_broker::{RequestCounts, RequestKind, Timing, RequestTimings};
 use milena_connection::Incoming;
 
 use crate::os::clock::Clock;
@@ -90,7 +90,7 @@ impl RequestTimes {
     }
 
     /// Records that the responses before sequence `before` have been sent.
-    pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(Timing, Took)> {
+    pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(Timing, RequestTimings)> {
         let is_out = |(sequence, _): &(u64, Timing)| *sequence < before;
         if !self.timed.front().is_some_and(is_out) {
             return Vec::new();

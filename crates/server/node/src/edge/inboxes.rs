@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::Sender;
 
-use milena_broker::{HasShards, Mailbox, Outbox, Post, Router};
+use milena_broker::{HasShards, Mailbox, Outbox, Action, Router};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::edge::shared_mailbox::SharedMailbox;
@@ -98,7 +98,7 @@ impl<M: Mailbox, I: Inbox<M::Event>> Inbox<M::Event> for Shards<M, I> {
 
 macro_rules! inboxes {
     ($($field:ident: $mailbox:ty {
-        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, $($rest:tt)*
+        action: $action:ident($event:ty), thread: $thread:literal, runs: $runs:ident, $($rest:tt)*
     })*) => {
         pub struct Inboxes {
             $(pub $field: $runs<$mailbox>,)*
@@ -106,17 +106,17 @@ macro_rules! inboxes {
 
         impl Inboxes {
             /// Queues a post, which must be for a mailbox.
-            pub fn send(&self, post: Post) {
-                match post {
-                    $(Post::$post(event) => self.$field.put(event),)*
+            pub fn send(&self, action: Action) {
+                match action {
+                    $(Action::$action(event) => self.$field.put(event),)*
                     _ => unreachable!("the post is not for a mailbox"),
                 }
             }
 
             /// Like `send`, but see [`SharedMailbox::step_or_send`].
-            pub fn step_or_send(&self, post: Post, clock: &Clock, out: &mut Outbox, respond: impl FnMut(&mut Outbox)) {
-                match post {
-                    $(Post::$post(event) => self.$field.step_or_put(event, clock, out, respond),)*
+            pub fn step_or_send(&self, action: Action, clock: &Clock, out: &mut Outbox, respond: impl FnMut(&mut Outbox)) {
+                match action {
+                    $(Action::$action(event) => self.$field.step_or_put(event, clock, out, respond),)*
                     _ => unreachable!("the post is not for a mailbox"),
                 }
             }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 use milena_base::{LogLimit, NoRoom};
 use milena_broker::{
     Aside, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
-    PeerResponse, Post, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
+    PeerResponse, Action, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
 use milena_tls::ClientTls;
@@ -39,8 +39,8 @@ use crate::tls::certificates::Certificates;
 
 /// A pattern that matches the posts to all mailboxes.
 macro_rules! any_mailbox {
-    ($($field:ident: $mailbox:ty { post: $post:ident($event:ty), $($rest:tt)* })*) => {
-        $(Post::$post(_))|*
+    ($($field:ident: $mailbox:ty { action: $action:ident($event:ty), $($rest:tt)* })*) => {
+        $(Action::$action(_))|*
     };
 }
 
@@ -193,8 +193,8 @@ impl Edge {
     /// Drains an outbox.
     pub fn deliver(&self, out: &mut Outbox) {
         self.send_replies(out);
-        for post in out.posts.drain(..) {
-            self.post(post);
+        for action in out.actions.drain(..) {
+            self.post(action);
         }
     }
 
@@ -213,19 +213,19 @@ impl Edge {
         let mut appends = 0;
         while !out.is_empty() {
             respond(out);
-            for post in std::mem::take(&mut out.posts) {
-                match post {
-                    Post::Deferred(work)
+            for action in std::mem::take(&mut out.actions) {
+                match action {
+                    Action::Deferred(work)
                         if appends < APPENDS_MAX
                             && !self.broker.partitions.keeps_waiting(&*work) =>
                     {
                         appends += 1;
                         work.carry_out(self.clock.now(), out);
                     }
-                    post @ milena_broker::each_mailbox!(any_mailbox) => {
-                        mailboxes.step_or_send(post, &self.clock, out, &mut respond);
+                    action @ milena_broker::each_mailbox!(any_mailbox) => {
+                        mailboxes.step_or_send(action, &self.clock, out, &mut respond);
                     }
-                    post => self.post(post),
+                    action => self.post(action),
                 }
             }
         }
@@ -240,7 +240,7 @@ impl Edge {
         let begun = self.clock.now().mono;
         let reply = self.execute(caller, incoming, out);
         let ended = self.clock.now().mono;
-        quotas.took(&share, ended.since(begun), ended);
+        quotas.record_time(&share, ended.since(begun), ended);
         reply
     }
 
@@ -275,28 +275,28 @@ impl Edge {
     }
 
     /// Sends an event to a mailbox. It is dropped if the mailbox has exited during shutdown.
-    pub fn post(&self, post: Post) {
+    pub fn post(&self, action: Action) {
         let senders = &self.senders;
-        match post {
-            post @ milena_broker::each_mailbox!(any_mailbox) => senders.mailboxes.send(post),
-            Post::Deferred(work) => {
+        match action {
+            action @ milena_broker::each_mailbox!(any_mailbox) => senders.mailboxes.send(action),
+            Action::Deferred(work) => {
                 // An append to a partition that is not hosted here fails immediately.
                 let aside = Aside::Directory(work.dir().unwrap_or_default());
                 self.run_aside(aside, Work::Deferred(work));
             }
-            Post::Large(response) => self.run_aside(Aside::Large, Work::Large(response)),
-            Post::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
-            Post::Remote(task) => self.run_remote(task),
-            Post::WaiterDeadline => send(senders.waiters.send(true)),
-            Post::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
-            Post::Unfenced => {
+            Action::Large(response) => self.run_aside(Aside::Large, Work::Large(response)),
+            Action::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
+            Action::Remote(task) => self.run_remote(task),
+            Action::WaiterDeadline => send(senders.waiters.send(true)),
+            Action::BrokerEpoch(epoch) => self.broker.view.set_broker_epoch(epoch),
+            Action::Unfenced => {
                 // The first client must see the stores from the dynamic configs, not those from the properties file.
                 self.refresh_certificates();
                 self.served.send_replace(true);
                 send(senders.life.send(Life::Ready));
             }
-            Post::Left => send(senders.life.send(Life::Left)),
-            Post::Halt(reason) => {
+            Action::Left => send(senders.life.send(Life::Left)),
+            Action::Halt(reason) => {
                 tracing::error!("the node stops: {reason}");
                 send(senders.life.send(Life::Halt));
             }
@@ -312,9 +312,9 @@ impl Edge {
         };
         let edge = self.itself.clone();
         storage.runtime().spawn(Box::pin(async move {
-            let post = task.await;
+            let action = task.await;
             if let Some(edge) = edge.upgrade() {
-                edge.post(post);
+                edge.post(action);
             }
         }));
     }
@@ -380,7 +380,7 @@ impl Edge {
 
 impl Home for Edge {
     fn on_response(&self, response: PeerResponse) {
-        self.post(response.into_post());
+        self.post(response.into_action());
     }
 
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {

@@ -45,7 +45,7 @@ pub fn watch(remote: &Opened, edge: &Arc<Edge>) {
     let (storage, location) = (&remote.storage, remote.location.clone());
     let runtime = storage.runtime();
     let poster = edge.clone();
-    start_backups(&edge.broker, move |post| poster.post(post));
+    start_backups(&edge.broker, move |action| poster.post(action));
     runtime.spawn(Box::pin(maintain(storage.clone(), edge.clone())));
     runtime.spawn(Box::pin(probe(storage.clone(), edge.clone(), location)));
 }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
 
 use milena_broker::start::Parts;
-use milena_broker::{Broker, Mailbox, Post, Sharded};
+use milena_broker::{Broker, Mailbox, Action, Sharded};
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::edge::inboxes::{Fetcher, Inboxes, Shards};
@@ -23,7 +23,7 @@ type Start = Box<dyn FnOnce(Arc<Edge>) -> io::Result<JoinHandle<()>>>;
 pub struct MailboxThreads {
     starts: Vec<Start>,
     /// The posts that finish the mailboxes.
-    stops: Vec<Post>,
+    stops: Vec<Action>,
 }
 
 impl MailboxThreads {
@@ -123,14 +123,14 @@ fn shards<M: Mailbox, I>(
 
 pub struct RunningMailboxes {
     threads: Vec<JoinHandle<()>>,
-    stops: Vec<Post>,
+    stops: Vec<Action>,
 }
 
 impl RunningMailboxes {
     /// Tells all of them to stop, and waits for their threads.
     pub fn stop(self, edge: &Edge) {
-        for post in self.stops {
-            edge.post(post);
+        for action in self.stops {
+            edge.post(action);
         }
         for thread in self.threads {
             drop(thread.join());
@@ -195,7 +195,7 @@ macro_rules! add {
 
 macro_rules! prepare {
     ($($field:ident: $mailbox:ty {
-        post: $post:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $($rest:tt)*
+        action: $action:ident($event:ty), thread: $thread:literal, runs: $runs:ident, stop: $stop:expr, $($rest:tt)*
     })*) => {
         /// Prepares a thread and an inbox for each mailbox.
         pub fn prepare(parts: Parts) -> (Broker, Inboxes, Stages) {
@@ -203,7 +203,7 @@ macro_rules! prepare {
             let inboxes = Inboxes {
                 $($field: {
                     let stage = stage!($runs, stages);
-                    stage.stops.push(Post::$post($stop));
+                    stage.stops.push(Action::$action($stop));
                     add!($runs, stage, $thread, parts.$field, $field)
                 },)*
             };

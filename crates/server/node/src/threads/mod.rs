@@ -13,7 +13,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{Mailbox, Outbox, PaceWatch, Post, Workers};
+use milena_broker::{Mailbox, Outbox, PaceWatch, Action, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -80,7 +80,7 @@ where
             }
         }));
         if run.is_err() {
-            edge.post(Post::Halt(format!("the {name} thread broke an invariant")));
+            edge.post(Action::Halt(format!("the {name} thread broke an invariant")));
         }
     })
 }
@@ -131,7 +131,7 @@ fn goes_on<M: Mailbox>(
         !mailbox.is_finished()
     }));
     run.unwrap_or_else(|_| {
-        edge.post(Post::Halt(format!("the {name} thread broke an invariant")));
+        edge.post(Action::Halt(format!("the {name} thread broke an invariant")));
         false
     })
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use milena_broker::Post;
+use milena_broker::Action;
 use milena_zk_migration::{Addresses, Member, MembershipError, NextSync, Register};
 use tracing::{info, warn};
 
@@ -91,7 +91,7 @@ pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keepe
             let visit = register.visit(&mut client, edge.clock.now());
             if let Err(MembershipError::Refused(reason)) = &visit {
                 let address = client.address();
-                edge.post(Post::Halt(format!("ZooKeeper at {address}: {reason}")));
+                edge.post(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
             log_reachability(&client, &visit, &mut is_reachable);

@@ -299,7 +299,7 @@ differs tool: it says more
             status: 0,
             out: out.into(),
             err: String::new(),
-            took: std::time::Duration::ZERO,
+            elapsed: std::time::Duration::ZERO,
         };
         let masks = Masks::new();
         let seen = |case: &Case, out| case.seen(&output(out), &masks).expect("no masks");

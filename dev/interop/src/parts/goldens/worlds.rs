@@ -48,7 +48,7 @@ pub struct CaseOutput {
     pub status: i32,
     pub out: String,
     pub err: String,
-    pub took: Duration,
+    pub elapsed: Duration,
 }
 
 pub struct World {
@@ -136,7 +136,7 @@ impl World {
             status: output.0,
             out: self.without_own(output.1),
             err: self.without_own(output.2),
-            took: begun.elapsed(),
+            elapsed: begun.elapsed(),
         }))
     }
 

@@ -89,15 +89,15 @@ impl Scenes {
 
     fn writer(self) -> Result<Vec<Measured>, String> {
         let mut wire = self.connect("writer")?;
-        let (mut throttle_times, mut took) = (Vec::new(), Vec::new());
+        let (mut throttle_times, mut durations) = (Vec::new(), Vec::new());
         for _ in 0..7 {
             let begun = Instant::now();
             throttle_times.push(produce(&mut wire, 250_000)?);
-            took.push(begun.elapsed().as_millis() as i64);
+            durations.push(begun.elapsed().as_millis() as i64);
         }
         Ok(vec![
             measured("throttle times of a produce", vec![], throttle_times),
-            measured("how long these took", vec![], took),
+            measured("how long these took", vec![], durations),
         ])
     }
 

@@ -19,7 +19,7 @@ use tracing::warn;
 
 use super::{check_topic, invalid};
 use crate::api::{ResponseFilters, Broker, Caller, Operation, Outbox, Resource, controller_call};
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
 use crate::view::configs::Own;
 use crate::view::loggers::Refusal;
@@ -143,15 +143,15 @@ fn store(
     };
     let caller = caller.for_api(ApiKey::IncrementalAlterConfigs);
     let mut call = controller_call(view, &caller, request, None, ResponseFilters::default());
-    call.then = Some(Arc::new(Stored));
-    out.posts.push(view.route(call));
+    call.callback = Some(Arc::new(Stored));
+    out.actions.push(view.route(call));
 }
 
 /// The client already has its response, so a failure can only be logged.
 #[derive(Debug)]
 struct Stored;
 
-impl Then for Stored {
+impl ControllerCallback for Stored {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
         for result in response.responses.iter().filter(|result| result.error_code != 0) {

@@ -9,7 +9,7 @@ use milena_metadata::{Image, Partition as Assigned};
 use tracing::warn;
 
 use super::Publisher;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::{Chore, MovesEvent};
 use crate::partitions::dirs::OpenLog;
@@ -209,8 +209,8 @@ impl Publisher {
 
 /// Batches the log with earlier ones, because each post wakes a thread.
 fn report_new_log(id: TopicIdPartition, out: &mut Outbox) {
-    match out.posts.last_mut() {
-        Some(Post::Chore(Chore::NewLogs(ids))) => ids.push(id),
+    match out.actions.last_mut() {
+        Some(Action::Chore(Chore::NewLogs(ids))) => ids.push(id),
         _ => out.post(Chore::NewLogs(vec![id])),
     }
 }

@@ -17,7 +17,7 @@ use tracing::{error, warn};
 
 use super::leader::ShareLeader;
 use crate::events::coordinators::Deferred;
-use crate::events::mailbox::Post;
+use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::call_broker;
 use crate::waiting::parked::{Cause, Parked, Place};
@@ -101,7 +101,7 @@ impl DeadLetterWrite {
             backoff: BACKOFF_MIN,
             outcome: None,
         };
-        out.posts.push(Post::Deferred(Box::new(write)));
+        out.actions.push(Action::Deferred(Box::new(write)));
     }
 
     fn attempt(mut self: Box<Self>, now: Now, out: &mut Outbox) {
@@ -186,7 +186,7 @@ impl DeadLetterWrite {
             ..ProduceRequest::default()
         };
         let deadline = now.mono + 2 * REPLICATION_TIMEOUT;
-        let then = move |response: Result<ProduceResponse, _>, out: &mut Outbox| {
+        let callback = move |response: Result<ProduceResponse, _>, out: &mut Outbox| {
             let code = response.map_or(ErrorCode::NetworkException, |response| {
                 let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
                 let code = partitions.next().map(|partition| partition.error_code);
@@ -195,12 +195,12 @@ impl DeadLetterWrite {
             });
             self.go_on(code, out);
         };
-        call_broker(target.leader, request, PRODUCE_BY_NAME, deadline, then, out);
+        call_broker(target.leader, request, PRODUCE_BY_NAME, deadline, callback, out);
     }
 
     fn go_on(mut self: Box<Self>, outcome: ErrorCode, out: &mut Outbox) {
         self.outcome = Some(outcome);
-        out.posts.push(Post::Deferred(self));
+        out.actions.push(Action::Deferred(self));
     }
 
     /// Retries with a single record, and then without the record's contents.
@@ -244,7 +244,7 @@ impl Parked for Retry {
     fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             let write = self.0.lock().expect("no panic while held").take();
-            out.posts.extend(write.map(|write| Post::Deferred(write)));
+            out.actions.extend(write.map(|write| Action::Deferred(write)));
         }
     }
 }

@@ -12,7 +12,7 @@ use milena_tiered::catalog::{Shard, TOPIC};
 use tracing::{info, warn};
 
 use super::{FAILURE_GRACE, MetadataTopic, Reader};
-use crate::events::controller_call::Then;
+use crate::events::controller_call::ControllerCallback;
 use crate::events::reply::Outbox;
 use crate::view::auto_create::creation_of;
 
@@ -42,7 +42,7 @@ impl State {
 #[derive(Debug, Default)]
 struct Refusal(Mutex<Option<String>>);
 
-impl Then for Refusal {
+impl ControllerCallback for Refusal {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         if let ControllerResponse::CreateTopics(body) = response {
             let message = body.topics.first().and_then(|t| t.error_message.as_deref());

@@ -126,14 +126,14 @@ impl Quotas {
         millis(for_bytes.max(for_time).unwrap_or_default())
     }
 
-    /// The request time quota, if the I/O layer must time this request. See [`Quotas::took`].
+    /// The request time quota, if the I/O layer must time this request. See [`Quotas::record_time`].
     pub fn timed(&self, caller: &Caller, incoming: &Incoming) -> Option<Share> {
         let share = self.share(Kind::Time, caller)?;
         (!is_of_node(caller, incoming)).then_some(share)
     }
 
     /// Records the duration of a timed request.
-    pub fn took(&self, share: &Share, time: Duration, now: Instant) {
+    pub fn record_time(&self, share: &Share, time: Duration, now: Instant) {
         let percent = time.as_secs_f64() * 100.0;
         let mut clients = lock(&self.time);
         clients

@@ -196,10 +196,10 @@ fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
     create_at(&mut lone, "t", 1, &[1]);
     create_at(&mut lone, STATES, 1, &[1, OTHER]);
     let topic = lone.parts.broker.view.topic_id("t").expect("it is there");
-    let (response, took) = timed(&mut lone, 0, &initialization(topic));
+    let (response, elapsed_ms) = timed(&mut lone, 0, &initialization(topic));
     let given_up = ErrorCode::CoordinatorNotAvailable.code();
     assert_eq!(
-        (response.results[0].partitions[0].error_code, took),
+        (response.results[0].partitions[0].error_code, elapsed_ms),
         (given_up, 1500)
     );
 }
