@@ -44,7 +44,7 @@ fn transcripts() -> PathBuf {
 fn play(file: &Path, execute: impl FnMut(&str) -> String) {
     let expected = fs::read_to_string(file).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
     let actual =
-        replay(&expected, execute).unwrap_or_else(|trouble| panic!("{}: {trouble}", file.display()));
+        replay(&expected, execute).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
     if actual == expected {
         return;
     }

@@ -23,7 +23,7 @@ mod random;
 mod schemas;
 mod session;
 mod site;
-mod trouble;
+mod page_error;
 mod visit;
 
 use std::io;

@@ -6,7 +6,7 @@ use milena_base::acl::AclHost;
 use milena_config::NodeConfig;
 use milena_web::Request;
 
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 
 /// `console.hosts` and `console.proxies`.
 pub struct Proxies {
@@ -48,7 +48,7 @@ impl Proxies {
     }
 
     /// Returns the address of the browser.
-    pub fn browser(&self, request: &Request) -> Result<IpAddr, Trouble> {
+    pub fn browser(&self, request: &Request) -> Result<IpAddr, PageError> {
         let lines = request.headers("x-forwarded-for");
         let lines: Vec<_> = lines.map(String::from_utf8_lossy).collect();
         self.resolve(request.peer(), &lines.join(","))
@@ -56,11 +56,11 @@ impl Proxies {
 
     /// Each proxy appends the address of its peer. The first untrusted address from the right is therefore the
     /// browser's, and everything before it is the browser's own text.
-    fn resolve(&self, peer: IpAddr, forwarded_for: &str) -> Result<IpAddr, Trouble> {
+    fn resolve(&self, peer: IpAddr, forwarded_for: &str) -> Result<IpAddr, PageError> {
         if self.is_required && !self.trusts(peer) && !peer.is_loopback() {
             let reason =
                 format!("Open the console through its proxy: {peer} is not in console.proxies.");
-            return Err(Trouble::new(403, reason));
+            return Err(PageError::new(403, reason));
         }
         let mut client = peer;
         let hops = forwarded_for.rsplit(',').map(str::trim);
@@ -68,7 +68,7 @@ impl Proxies {
             if !self.trusts(client) {
                 break;
             }
-            let invalid = || Trouble::new(400, "X-Forwarded-For contains an invalid address.");
+            let invalid = || PageError::new(400, "X-Forwarded-For contains an invalid address.");
             client = parse_address(hop).ok_or_else(invalid)?;
         }
         Ok(client)

@@ -12,7 +12,7 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_protocol::{DescribeLogDirsRequest, Request, Str};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 
 /// The timeout for one broker, after which the page shows the others.
 const BROKER_MAX: Duration = Duration::from_secs(4);
@@ -204,7 +204,7 @@ pub async fn seen(mut is_seen: impl AsyncFnMut() -> bool) {
 }
 
 /// A topic's metadata. It retries briefly, because a new topic may not have reached every broker yet.
-pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, Trouble> {
+pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, PageError> {
     let names = [Str::copy(name)];
     for _ in 0..KNOWN_TRIES {
         let mut topics = client
@@ -224,7 +224,7 @@ pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTo
         }
         sleep(KNOWN_PAUSE).await;
     }
-    Err(Trouble::not_there(format!(
+    Err(PageError::not_there(format!(
         "Topic {name} does not exist, or you are not authorized to describe it."
     )))
 }

@@ -12,7 +12,7 @@ use milena_schemas::{Notation, wire};
 
 use crate::parts::quoted;
 use crate::session::Session;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 
 /// This node's registry.
 #[derive(Clone)]
@@ -40,12 +40,12 @@ pub struct Api {
 }
 
 impl Api {
-    pub fn required(session: &Session) -> Result<Api, Trouble> {
+    pub fn required(session: &Session) -> Result<Api, PageError> {
         let reason = "This node has no schema registry. Set schema.registry.listener, or start it with --schema-registry.";
         let source = session
             .schemas
             .as_ref()
-            .ok_or_else(|| Trouble::not_there(reason))?;
+            .ok_or_else(|| PageError::not_there(reason))?;
         let user = source
             .local
             .user(session.config.clone(), session.authorization.clone());
@@ -56,7 +56,7 @@ impl Api {
         })
     }
 
-    pub async fn get(&self, target: &str) -> Result<Json, Trouble> {
+    pub async fn get(&self, target: &str) -> Result<Json, PageError> {
         self.send("GET", target, None).await
     }
 
@@ -65,15 +65,15 @@ impl Api {
         method: &str,
         target: &str,
         body: Option<Json>,
-    ) -> Result<Json, Trouble> {
+    ) -> Result<Json, PageError> {
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let response = self.user.send(method, target, &body).await;
         let json =
-            Json::parse(&response.body).map_err(|error| Trouble::new(502, error.to_string()))?;
+            Json::parse(&response.body).map_err(|error| PageError::new(502, error.to_string()))?;
         if response.status == 200 {
             return Ok(json);
         }
-        Err(Trouble::new(
+        Err(PageError::new(
             response.status,
             json.text("message").unwrap_or(&response.body),
         ))
@@ -106,7 +106,7 @@ pub fn resolver(session: &Session) -> Option<Resolver> {
     required(session).ok()
 }
 
-fn required(session: &Session) -> Result<Resolver, Trouble> {
+fn required(session: &Session) -> Result<Resolver, PageError> {
     Api::required(session).map(Api::into_resolver)
 }
 
@@ -115,8 +115,8 @@ pub fn url(session: &Session) -> &str {
     session.schemas.as_ref().map_or("", |source| &source.url)
 }
 
-fn trouble((status, reason): (u16, String)) -> Trouble {
-    Trouble::new(status, reason)
+fn page_error((status, reason): (u16, String)) -> PageError {
+    PageError::new(status, reason)
 }
 
 /// Replaces a key or value that names a schema with its JSON. Whatever cannot be decoded keeps its bytes.
@@ -143,15 +143,15 @@ pub async fn encode(
     subject: &str,
     message: &str,
     text: &str,
-) -> Result<Bytes, Trouble> {
+) -> Result<Bytes, PageError> {
     if subject.is_empty() {
         return Ok(Bytes::copy_from_slice(text.as_bytes()));
     }
     let found = required(session)?.version(subject, "latest").await;
-    let (id, schema) = found.map_err(trouble)?;
+    let (id, schema) = found.map_err(page_error)?;
     let message = Some(message).filter(|it| !it.is_empty());
     let payload = schema.encode_as(text, message, Notation::Readable);
     let payload = payload
-        .map_err(|reason| Trouble::wrong(format!("The JSON does not match {subject}: {reason}")))?;
+        .map_err(|reason| PageError::wrong(format!("The JSON does not match {subject}: {reason}")))?;
     Ok(wire::join(id, &payload).into())
 }

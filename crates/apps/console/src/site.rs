@@ -7,12 +7,12 @@ use milena_web::{ResponseFuture, Body, Pairs, Request, Response};
 
 use crate::connector::Connector;
 use crate::pages::{self, PAGES, login};
-use crate::parts::{Frame, Tools, trouble};
+use crate::parts::{Frame, Tools, error_banner};
 use crate::proxy::Proxies;
 use crate::random;
 use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Grow, Page, Shown, Visit, new_client};
 
 const STYLE: &str = include_str!("../assets/console.css");
@@ -162,7 +162,7 @@ impl Site {
         } else {
             let reason =
                 "This form belongs to an expired session or to another site. Reload the page.";
-            Err(self.error_page(Some(session), &Trouble::new(403, reason)))
+            Err(self.error_page(Some(session), &PageError::new(403, reason)))
         }
     }
 
@@ -174,7 +174,7 @@ impl Site {
     ) -> Response {
         let Some((page, names)) = pages::find(&request.parts()) else {
             let error = format!("Page {} was not found.", request.path());
-            return self.error_page(Some(&session), &Trouble::not_there(error));
+            return self.error_page(Some(&session), &PageError::not_there(error));
         };
         let query = request.query();
         let notice = query.get("done").and_then(|key| session.take_notice(key));
@@ -205,32 +205,32 @@ impl Site {
             Ok(Shown::Other(response)) => guarded(response),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
-                html(error.status, frame(title).around(&trouble(&error)))
+                html(error.status, frame(title).around(&error_banner(&error)))
             }
         }
     }
 
-    fn error_page(&self, session: Option<&Session>, error: &Trouble) -> Response {
+    fn error_page(&self, session: Option<&Session>, error: &PageError) -> Response {
         let frame = Frame {
             session,
             page: None,
             title: ERROR_TITLE,
             notice: None,
         };
-        html(error.status, frame.around(&trouble(error)))
+        html(error.status, frame.around(&error_banner(error)))
     }
 }
 
 /// Allows reads from anywhere, and changes only from the console's own forms.
-fn check_method(request: &Request, hosts: &[String]) -> Result<(), Trouble> {
+fn check_method(request: &Request, hosts: &[String]) -> Result<(), PageError> {
     match request.method() {
         "GET" | "HEAD" => Ok(()),
-        "POST" if is_foreign(request, hosts) => Err(Trouble::new(
+        "POST" if is_foreign(request, hosts) => Err(PageError::new(
             403,
             "The form was rejected because it was sent from another site.",
         )),
         "POST" => Ok(()),
-        other => Err(Trouble::new(405, format!("Method {other} is not allowed."))),
+        other => Err(PageError::new(405, format!("Method {other} is not allowed."))),
     }
 }
 

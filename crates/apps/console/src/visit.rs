@@ -12,7 +12,7 @@ use milena_web::{Pairs, Pieces, Response};
 use crate::parts::Tools;
 use crate::random;
 use crate::session::Session;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 
 /// A page of the console.
 pub struct Page {
@@ -23,7 +23,7 @@ pub struct Page {
     pub show: fn(Visit) -> Showing,
 }
 
-pub type Showing = Pin<Box<dyn Future<Output = Result<Shown, Trouble>>>>;
+pub type Showing = Pin<Box<dyn Future<Output = Result<Shown, PageError>>>>;
 
 /// One request of a user.
 pub struct Visit {
@@ -54,7 +54,7 @@ impl Visit {
     }
 
     /// Redirects to a page, which shows the notice.
-    pub fn done(&self, notice: impl Into<String>, path: &str) -> Result<Shown, Trouble> {
+    pub fn done(&self, notice: impl Into<String>, path: &str) -> Result<Shown, PageError> {
         let key = self.session.add_notice(notice.into());
         let mark = if path.contains('?') { '&' } else { '?' };
         Ok(Shown::Moved(format!("{path}{mark}done={key}")))
@@ -66,7 +66,7 @@ impl Visit {
         notice: &str,
         warning: Option<String>,
         path: &str,
-    ) -> Result<Shown, Trouble> {
+    ) -> Result<Shown, PageError> {
         let warning = warning.map(|warning| format!(" Warning: {warning}"));
         self.done(format!("{notice}{}", warning.unwrap_or_default()), path)
     }
@@ -96,7 +96,7 @@ pub enum Shown {
 }
 
 impl Shown {
-    pub fn page(title: impl Into<String>, body: Markup) -> Result<Shown, Trouble> {
+    pub fn page(title: impl Into<String>, body: Markup) -> Result<Shown, PageError> {
         Ok(Shown::Page(title.into(), body))
     }
 }

@@ -56,10 +56,10 @@ macro_rules! each_mailbox {
                 new: |s| $crate::ToController::new(s.broker.clone()),
             }
             housekeeper: $crate::Housekeeper {
-                action: Chore($crate::Chore),
+                action: Housekeeping($crate::HousekeepingTask),
                 thread: "housekeeping",
                 runs: Alone,
-                stop: $crate::Chore::Stop,
+                stop: $crate::HousekeepingTask::Stop,
                 new: |s| $crate::Housekeeper::new(s.broker.clone(), s.now),
             }
             followers: $crate::Sharded<$crate::Followers> {
@@ -109,12 +109,12 @@ macro_rules! each_mailbox {
                 runs: Shared,
                 stop: $crate::CoordinatorEvent::Stop,
             }
-            surveyor: $crate::Surveyor {
+            lag_sampler: $crate::LagSampler {
                 action: Survey($crate::SurveyEvent),
                 thread: "survey",
                 runs: Alone,
                 stop: $crate::SurveyEvent::Stop,
-                new: |s| $crate::Surveyor::new(s.broker.clone()),
+                new: |s| $crate::LagSampler::new(s.broker.clone()),
             }
             tiering: $crate::Tiering {
                 action: Tiering($crate::TieringEvent),

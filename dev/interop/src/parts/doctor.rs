@@ -26,7 +26,7 @@ pub fn run() -> Result<(), String> {
         cluster.launch(id)?;
     }
     cluster.wait_alive(MILENA, &[KAFKA, MILENA])?;
-    let done = keys_of_ours(&cluster).and_then(|()| troubles(&mut cluster));
+    let done = keys_of_ours(&cluster).and_then(|()| check_findings(&mut cluster));
     done.map_err(|reason| cluster.report(&reason))?;
     cluster.end(KAFKA, End::Killed)
 }
@@ -77,7 +77,7 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
     Ok(())
 }
 
-fn troubles(cluster: &mut Cluster) -> Result<(), String> {
+fn check_findings(cluster: &mut Cluster) -> Result<(), String> {
     let server = cluster.broker(KAFKA);
     let expect_finding = |cluster: &Cluster, text: &str| {
         cluster.until(&format!("the doctor says {text:?}"), || {

@@ -265,7 +265,7 @@ fn dump(place: &Place) -> Result<(), String> {
         "--files",
         &files.join(","),
     ])?;
-    let troubles = [
+    let error_markers = [
         "isvalid: false",
         "rror",
         "Mismatch",
@@ -274,7 +274,7 @@ fn dump(place: &Place) -> Result<(), String> {
     ];
     if let Some(line) = output
         .lines()
-        .find(|line| troubles.iter().any(|t| line.contains(t)))
+        .find(|line| error_markers.iter().any(|t| line.contains(t)))
     {
         return Err(format!("kafka-dump-log: {line}"));
     }

@@ -21,7 +21,7 @@ use crate::queries;
 use crate::parts::{
     Button, ROWS_MAX, choice, field, form, hidden, left, many, other_pages, search, table,
 };
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -54,7 +54,7 @@ const OPERATIONS: [Operation; 13] = [
     Operation::TwoPhaseCommit,
 ];
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     if visit.form.is_some() {
         return match visit.field("remove") {
             "" => add(&mut visit).await,
@@ -157,24 +157,24 @@ fn access_form(visit: &Visit) -> Markup {
 }
 
 /// Evaluates the current ACLs with the brokers' authorizer.
-fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, Trouble> {
+fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
     let who = visit.field("who").to_owned();
     let principal = if who.contains(':') {
-        Principal::parse(&who).ok_or_else(|| Trouble::wrong("The principal is invalid."))?
+        Principal::parse(&who).ok_or_else(|| PageError::wrong("The principal is invalid."))?
     } else {
         Principal::user(&who)
     };
     let operation = OPERATIONS
         .into_iter()
         .find(|operation| name_of(*operation) == visit.field("operation"))
-        .ok_or_else(|| Trouble::wrong("The operation is unknown."))?;
+        .ok_or_else(|| PageError::wrong("The operation is unknown."))?;
     let host = match visit.field("host") {
         "" => "127.0.0.1",
         host => host,
     };
     let host = host
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{host} is not an IP address.")))?;
+        .map_err(|_| PageError::wrong(format!("{host} is not an IP address.")))?;
     let name = visit.field("name").to_owned();
     let resource = match ResourceType::from_name(visit.field("kind")) {
         Some(ResourceType::Topic) => Resource::Topic(&name),
@@ -284,9 +284,9 @@ fn addition(visit: &Visit) -> Markup {
     form(visit, PAGE.path, Button::Does("Add"), fields, line)
 }
 
-async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn add(visit: &mut Visit) -> Result<Shown, PageError> {
     let known = |name: &str, code: Option<i8>| {
-        code.ok_or_else(|| Trouble::wrong(format!("{name:?} is not a valid choice.")))
+        code.ok_or_else(|| PageError::wrong(format!("{name:?} is not a valid choice.")))
     };
     let kind = visit.field("kind");
     let name = match ResourceType::from_name(kind) {
@@ -297,7 +297,7 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
     let permission = visit.field("permission");
     let pattern = visit.field("pattern");
     let principal = Principal::parse(visit.field("principal"))
-        .ok_or_else(|| Trouble::wrong("A principal must have the form User:alice."))?;
+        .ok_or_else(|| PageError::wrong("A principal must have the form User:alice."))?;
     let creation = AclCreation {
         resource_type: known(kind, ResourceType::from_name(kind).map(ResourceType::code))?,
         resource_name: Str::copy(name),
@@ -341,11 +341,11 @@ async fn add(visit: &mut Visit) -> Result<Shown, Trouble> {
     visit.done_with_warning("The ACL was added.", warning, PAGE.path)
 }
 
-async fn remove(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn remove(visit: &mut Visit) -> Result<Shown, PageError> {
     let codes = visit.field("remove").split(' ').map(str::parse::<i8>);
     let codes: Vec<i8> = codes.filter_map(Result::ok).collect();
     let [kind, pattern, operation, permission] = codes[..] else {
-        return Err(Trouble::wrong("The form does not describe an ACL."));
+        return Err(PageError::wrong("The form does not describe an ACL."));
     };
     let before = describe(&mut visit.client).await?.len();
     let text = |name| Some(Str::copy(visit.field(name)));

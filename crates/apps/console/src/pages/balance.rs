@@ -10,7 +10,7 @@ use milena_admin::balance::{
 use tokio::task::spawn_blocking;
 
 use crate::parts::{ROWS_MAX, bytes, choice, left, many, right, search, span, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -19,17 +19,17 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let field = visit.field("broker").to_owned();
     let broker = (!field.is_empty())
         .then(|| field.parse::<i32>())
         .transpose();
-    let broker = broker.map_err(|_| Trouble::wrong(format!("{field} is not a broker id.")))?;
+    let broker = broker.map_err(|_| PageError::wrong(format!("{field} is not a broker id.")))?;
     let state = State::fetch(&mut visit.client)
         .await
         .map_err(|failure| match failure {
-            Failure::Request(error) | Failure::Incomplete { error, .. } => Trouble::from(error),
-            other => Trouble::wrong(other.to_string()),
+            Failure::Request(error) | Failure::Incomplete { error, .. } => PageError::from(error),
+            other => PageError::wrong(other.to_string()),
         })?;
     // Planning takes seconds in a large cluster, so it is done only when the form is submitted.
     let is_requested = visit.query.get("broker").is_some() && visit.query.get("refresh").is_none();

@@ -16,7 +16,7 @@ use crate::parts::{
     ROWS_MAX, bytes, count, left, many, other_pages, produce_latency, right, table, throughput,
     tiles,
 };
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -31,12 +31,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A topic, a partition's index, and its replicas.
 type Hosted<'a> = (&'a str, i32, &'a Partition);
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let name = visit.names[0].clone();
     let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
     let broker = name.parse().ok().and_then(|id| snapshot.brokers.get(&id));
     let broker =
-        broker.ok_or_else(|| Trouble::not_there(format!("Broker {name} is not registered.")))?;
+        broker.ok_or_else(|| PageError::not_there(format!("Broker {name} is not registered.")))?;
     let load = Load::fetch(&mut visit.client, &[broker.id], None).await;
     let hosted = snapshot
         .partitions()

@@ -9,7 +9,7 @@ use milena_admin::snapshot::{Broker, LogDir};
 
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -21,7 +21,7 @@ pub const PAGE: Page = Page {
 /// The timeout of a snapshot.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
     let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
     let load = Load::fetch(&mut visit.client, &live, None).await;

@@ -16,7 +16,7 @@ use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{
     Series, bytes, count, left, produce_latency, right, table, throughput, tiles, timeline,
 };
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit, new_client};
 
 pub const PAGE: Page = Page {
@@ -39,7 +39,7 @@ struct Lags {
     warnings: Vec<String>,
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let mut group_client = new_client(&visit.session);
     let (snapshot, lags) = tokio::join!(
         Snapshot::take(&mut visit.client, TIMEOUT),

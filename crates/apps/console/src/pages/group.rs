@@ -14,7 +14,7 @@ use crate::parts::{
     self, Button, check_confirmed, confirm, count, form, hidden, last_hour, left, many, right,
     span, table,
 };
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -30,7 +30,7 @@ pub fn tabs(group: &str, here: &str) -> Markup {
     parts::tabs("This group", &["groups", group], &TABS, here)
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let id = visit.names[0].clone();
     if visit.form.is_some() {
         check_confirmed(&visit, &id)?;
@@ -57,7 +57,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
             (tabs(&id, ""))
             div id="now" data-fresh="5" {
                 @if let Some(warning) = lags.total(&offsets).warning(&id) {
-                    p.trouble role="alert" {
+                    p."trouble" role="alert" {
                         (warning) " The partition lost records, or a client committed a wrong offset. "
                         a href=(path(&["groups", &id, "offsets"])) { "Reset the offsets" } "."
                     }

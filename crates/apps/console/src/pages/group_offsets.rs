@@ -12,7 +12,7 @@ use super::group::tabs;
 use super::records::filter::time;
 use crate::queries::{self, Time};
 use crate::parts::{Button, choice, count, field, form, hidden, left, many, right, search, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 const HERE: &str = "offsets";
@@ -33,7 +33,7 @@ const TO: [(&str, &str); 5] = [
 /// The current and the new offset of each partition.
 type Plan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let group = visit.names[0].clone();
     let committed = groups::committed_by(&mut visit.client, &group).await?;
     let committed: BTreeMap<TopicPartition, i64> = committed
@@ -71,7 +71,7 @@ async fn plan(
     visit: &mut Visit,
     to: &str,
     committed: &BTreeMap<TopicPartition, i64>,
-) -> Result<Plan, Trouble> {
+) -> Result<Plan, PageError> {
     let (topic, at) = (
         visit.field("topic").to_owned(),
         visit.field("at").to_owned(),
@@ -80,9 +80,9 @@ async fn plan(
     let partitions = partitions(client, &topic, committed).await?;
     let begins = queries::offsets(client, &partitions, Time::Beginning).await?;
     let ends = queries::offsets(client, &partitions, Time::End).await?;
-    let number = || -> Result<i64, Trouble> {
+    let number = || -> Result<i64, PageError> {
         at.parse()
-            .map_err(|_| Trouble::wrong(format!("{at:?} is not a number.")))
+            .map_err(|_| PageError::wrong(format!("{at:?} is not a number.")))
     };
     let targets = match to {
         "earliest" => begins.clone(),
@@ -111,7 +111,7 @@ async fn plan(
             own.map(shifted).collect()
         }
         other => {
-            return Err(Trouble::wrong(format!(
+            return Err(PageError::wrong(format!(
                 "{other:?} is not a valid reset target."
             )));
         }
@@ -129,7 +129,7 @@ async fn partitions(
     client: &mut Client,
     topic: &str,
     committed: &BTreeMap<TopicPartition, i64>,
-) -> Result<Vec<TopicPartition>, Trouble> {
+) -> Result<Vec<TopicPartition>, PageError> {
     if !topic.is_empty() {
         let found = queries::topic(client, topic).await?;
         let all = found
@@ -141,7 +141,7 @@ async fn partitions(
     let mut topics: Vec<Str> = committed.keys().map(|(topic, _)| topic.clone()).collect();
     topics.dedup();
     if topics.is_empty() {
-        return Err(Trouble::wrong(
+        return Err(PageError::wrong(
             "This group has no committed offsets. Enter a topic.",
         ));
     }
@@ -201,13 +201,13 @@ fn shown(visit: &Visit, group: &str, plan: &Plan) -> Markup {
     }
 }
 
-async fn set(visit: &mut Visit, group: &str, plan: &Plan) -> Result<Shown, Trouble> {
+async fn set(visit: &mut Visit, group: &str, plan: &Plan) -> Result<Shown, PageError> {
     // For a group with members, the broker would return an unhelpful error code.
     if let Ok(described) = groups::describe(&mut visit.client, group).await
         && !described.members.is_empty()
     {
         let members = many(described.members.len(), "member");
-        return Err(Trouble::wrong(format!(
+        return Err(PageError::wrong(format!(
             "The offsets were not reset because the group has {members}. Stop them first."
         )));
     }

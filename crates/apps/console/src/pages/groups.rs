@@ -10,7 +10,7 @@ use milena_web::path;
 
 use crate::lag::{Lags, Offsets};
 use crate::parts::{ROWS_MAX, count, field, left, many, other_pages, right, search, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -22,7 +22,7 @@ pub const PAGE: Page = Page {
 /// The offsets of this many groups are requested at once.
 const GROUPS_PER_REQUEST: usize = 1000;
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let filter = visit.field("find").to_lowercase();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut visit.client).await?;

@@ -6,10 +6,10 @@ use maud::{Markup, html};
 use milena_client::Error;
 use milena_web::{Pairs, Request, Response};
 
-use crate::parts::{Frame, trouble};
+use crate::parts::{Frame, error_banner};
 use crate::session::Session;
 use crate::site::{self, Site};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 
 /// Redirects to the login page, which later returns to the requested page.
 pub fn redirect(request: &Request) -> Response {
@@ -52,7 +52,7 @@ async fn log_in(
     site: &Site,
     shown: &Pairs,
     browser: IpAddr,
-) -> Result<std::sync::Arc<Session>, Trouble> {
+) -> Result<std::sync::Arc<Session>, PageError> {
     let field = |name| shown.get(name).unwrap_or_default();
     let (login, config) = match site.connector.has_users() {
         true => {
@@ -62,23 +62,23 @@ async fn log_in(
                 .log_in(user, field("password"), browser)
                 .await;
             let config = config.map_err(|error| match error {
-                Error::Login { .. } => Trouble::new(403, "Invalid user name or password."),
+                Error::Login { .. } => PageError::new(403, "Invalid user name or password."),
                 other => other.into(),
             })?;
             (Some((user, field("password"))), config)
         }
         false if site.sessions.opens(field("token").trim()) => (None, site.connector.anonymous()?),
         false => {
-            return Err(Trouble::new(403, "Invalid token."));
+            return Err(PageError::new(403, "Invalid token."));
         }
     };
     Session::new(login, config, true)
-        .map_err(|error| Trouble::new(500, format!("cannot generate random bytes: {error}")))
+        .map_err(|error| PageError::new(500, format!("cannot generate random bytes: {error}")))
 }
 
-fn page(site: &Site, error: Option<&Trouble>) -> Response {
+fn page(site: &Site, error: Option<&PageError>) -> Response {
     let body = html! {
-        @if let Some(error) = error { (trouble(error)) }
+        @if let Some(error) = error { (error_banner(error)) }
         form.login method="post" {
             @if site.connector.has_users() { (user_fields()) } @else { (token_field()) }
             button { "Log in" }

@@ -8,7 +8,7 @@ use milena_protocol::{CreateTopicsRequest, Str};
 use milena_web::path;
 
 use crate::parts::{Button, choice, field, form};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -25,7 +25,7 @@ const CLEANUPS: [(&str, &str); 4] = [
     ("compact,delete", "compact and delete"),
 ];
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     if visit.form.is_some() {
         return create(&mut visit).await;
     }
@@ -42,7 +42,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
-async fn create(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn create(visit: &mut Visit) -> Result<Shown, PageError> {
     let topic = CreatableTopic {
         name: Str::copy(visit.field("topic")),
         num_partitions: number(visit, "partitions")?,
@@ -77,11 +77,11 @@ async fn create(visit: &mut Visit) -> Result<Shown, Trouble> {
 }
 
 /// An empty field yields −1, which selects the broker's default.
-fn number<N: std::str::FromStr + From<i8>>(visit: &Visit, name: &str) -> Result<N, Trouble> {
+fn number<N: std::str::FromStr + From<i8>>(visit: &Visit, name: &str) -> Result<N, PageError> {
     match visit.field(name) {
         "" => Ok(N::from(-1)),
         text => text
             .parse()
-            .map_err(|_| Trouble::wrong(format!("{text} is not a valid number of {name}."))),
+            .map_err(|_| PageError::wrong(format!("{text} is not a valid number of {name}."))),
     }
 }

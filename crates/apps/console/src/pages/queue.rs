@@ -7,7 +7,7 @@ use milena_web::path;
 
 use crate::lag::backlog;
 use crate::parts::{count, left, right, span, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -16,7 +16,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let id = visit.names[0].clone();
     let all = backlog(&mut visit.client, &id).await?;
     let rows = all.iter().map(|((topic, partition), backlog)| {

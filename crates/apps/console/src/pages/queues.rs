@@ -7,7 +7,7 @@ use milena_web::path;
 
 use crate::lag::backlog;
 use crate::parts::{ROWS_MAX, count, field, left, many, other_pages, right, search, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -19,7 +19,7 @@ pub const PAGE: Page = Page {
 /// Records are counted for only this many groups, because each takes several requests.
 const COUNTED_MAX: usize = 20;
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let filter = visit.field("find").to_lowercase();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut visit.client).await?;

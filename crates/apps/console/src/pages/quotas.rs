@@ -7,7 +7,7 @@ use milena_protocol::describe_client_quotas_response::EntryData;
 
 use crate::queries;
 use crate::parts::{Button, choice, count, field, form, left, many, right, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -33,7 +33,7 @@ const ENTITIES: [(&str, &str, &str); 3] = [
 /// Selects the default entity.
 const DEFAULT: &str = "*";
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     if visit.form.is_some() {
         return set(&mut visit).await;
     }
@@ -108,14 +108,14 @@ fn rows(all: &[EntryData]) -> Markup {
     table(&columns, each.map(row))
 }
 
-async fn set(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn set(visit: &mut Visit) -> Result<Shown, PageError> {
     let given: Vec<(&'static str, String)> = ENTITIES
         .iter()
         .map(|(kind, _, _)| (*kind, visit.field(kind).to_owned()))
         .filter(|(_, name)| !name.is_empty())
         .collect();
     if given.is_empty() {
-        return Err(Trouble::wrong(
+        return Err(PageError::wrong(
             "Enter a user, a client id or an IP address.",
         ));
     }
@@ -135,7 +135,7 @@ async fn set(visit: &mut Visit) -> Result<Shown, Trouble> {
     }
     let number: f64 = value
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{value} is not a number.")))?;
+        .map_err(|_| PageError::wrong(format!("{value} is not a number.")))?;
     users::alter_quotas(&mut visit.client, &entity, &[(key.clone(), number)], &[]).await?;
     seen(&mut visit.client, &before).await;
     visit.done(format!("The quota {key} was set to {value}."), PAGE.path)

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::queries::{self, Directories, Partition};
 use crate::parts::{Button, bytes, form, hidden, left, many, right, span, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -28,7 +28,7 @@ type Copied = (i32, Partition, bool);
 /// The bytes copied so far, and the total.
 type Progress = BTreeMap<Copied, (i64, i64)>;
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     if visit.form.is_some() {
         return cancel(&mut visit).await;
     }
@@ -158,14 +158,14 @@ fn rows(visit: &Visit, moves: &Reassignments) -> Markup {
     table(&columns, moves.iter().map(row))
 }
 
-async fn cancel(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn cancel(visit: &mut Visit) -> Result<Shown, PageError> {
     let (topic, partition) = (
         visit.field("topic").to_owned(),
         visit.field("partition").to_owned(),
     );
     let partition_index = partition
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{partition} is not a partition number.")))?;
+        .map_err(|_| PageError::wrong(format!("{partition} is not a partition number.")))?;
     let target = BTreeMap::from([((topic.clone(), partition_index), None)]);
     let mut refused = reassignments::alter(&mut visit.client, &target, true).await?;
     if let Some((_, error)) = refused.pop_first() {

@@ -15,7 +15,7 @@ use super::{brokers, topic_groups};
 use crate::queries::{self, Partition, Size, Time};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit, new_client};
 
 pub const PAGE: Page = Page {
@@ -48,7 +48,7 @@ struct Details {
     rates: BTreeMap<Partition, f64>,
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let name = visit.names[0].clone();
     if visit.form.is_some() {
         return grow(&mut visit, &name).await;
@@ -189,11 +189,11 @@ fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Markup 
     html! { @if in_sync { (replica) } @else { span.bad { (replica) " (not in sync)" } } }
 }
 
-async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
+async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, PageError> {
     let requested = visit.field("partitions");
     let count: i32 = requested
         .parse()
-        .map_err(|_| Trouble::wrong(format!("{requested} is not a valid number of partitions.")))?;
+        .map_err(|_| PageError::wrong(format!("{requested} is not a valid number of partitions.")))?;
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
             name: Str::copy(name),

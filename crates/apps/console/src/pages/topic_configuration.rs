@@ -10,7 +10,7 @@ use milena_web::{Pairs, path};
 
 use super::topic::tabs;
 use crate::parts::{Button, field, form, hidden, left, table};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 const HERE: &str = "configuration";
@@ -30,7 +30,7 @@ const OWN: i8 = 1;
 /// `ConfigSource.DEFAULT_CONFIG`.
 pub const DEFAULT: i8 = 5;
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let topic = visit.names[0].clone();
     if visit.form.is_some() {
         return alter(&mut visit, &topic).await;
@@ -51,7 +51,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 async fn describe(
     client: &mut Client,
     topic: &str,
-) -> Result<Vec<DescribeConfigsResourceResult>, Trouble> {
+) -> Result<Vec<DescribeConfigsResourceResult>, PageError> {
     let request = DescribeConfigsRequest {
         resources: vec![DescribeConfigsResource {
             resource_type: TOPIC,
@@ -147,7 +147,7 @@ fn change(visit: &Visit, topic: &str, config: &DescribeConfigsResourceResult) ->
     }
 }
 
-async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, Trouble> {
+async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, PageError> {
     let (key, value) = (
         visit.field("key").to_owned(),
         visit.field("value").to_owned(),

@@ -10,7 +10,7 @@ use milena_web::path;
 use super::topic::tabs;
 use crate::queries;
 use crate::parts::{Button, check_confirmed, confirm, form, many};
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 const HERE: &str = "deletion";
@@ -20,7 +20,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let name = visit.names[0].clone();
     if visit.form.is_some() {
         return delete(&mut visit, &name).await;
@@ -42,7 +42,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     )
 }
 
-async fn delete(visit: &mut Visit, name: &str) -> Result<Shown, Trouble> {
+async fn delete(visit: &mut Visit, name: &str) -> Result<Shown, PageError> {
     check_confirmed(visit, name)?;
     let timeout_ms = visit.client.config().request_timeout.as_millis() as i32;
     let delete = async |client: &mut Client| {

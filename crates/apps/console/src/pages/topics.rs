@@ -12,7 +12,7 @@ use crate::queries::{self, Partition, Size};
 use crate::parts::{
     ROWS_MAX, bytes, choice, count, field, left, many, other_pages, right, search, switch, table,
 };
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -39,7 +39,7 @@ struct Topic {
     behind: usize,
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let filter = visit.field("find").to_lowercase();
     let (sort, internal) = (
         visit.field("sort").to_owned(),

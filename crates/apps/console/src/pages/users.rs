@@ -9,7 +9,7 @@ use milena_web::Pairs;
 use crate::parts::{
     Button, check_confirmed, choice, confirm, field, form, hidden, left, many, table,
 };
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -25,7 +25,7 @@ const MECHANISMS: [(&str, &str); 2] = [
     ("SCRAM-SHA-256", "SCRAM-SHA-256"),
 ];
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     if visit.form.is_some() {
         return match visit.field("delete") {
             "" => set_password(&mut visit).await,
@@ -110,7 +110,7 @@ fn deletion(visit: &Visit, user: &str) -> Markup {
     )
 }
 
-async fn set_password(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn set_password(visit: &mut Visit) -> Result<Shown, PageError> {
     let user = visit.field("user").to_owned();
     // Leading and trailing spaces are part of a password.
     let form = visit.form.as_ref();
@@ -119,17 +119,17 @@ async fn set_password(visit: &mut Visit) -> Result<Shown, Trouble> {
         .unwrap_or_default()
         .to_owned();
     if user.is_empty() || password.is_empty() {
-        return Err(Trouble::wrong("A user name and a password are required."));
+        return Err(PageError::wrong("A user name and a password are required."));
     }
     let mechanism = ScramMechanism::from_name(visit.field("mechanism"))
-        .ok_or_else(|| Trouble::wrong("The mechanism is unknown."))?;
+        .ok_or_else(|| PageError::wrong("The mechanism is unknown."))?;
     let set = [(mechanism, ITERATIONS, password)];
     users::alter_credentials(&mut visit.client, &user, &set, &[]).await?;
     let notice = format!("The {} password of {user} was set.", mechanism.name());
     visit.done_with_warning(&notice, scram_name_warning(&user), PAGE.path)
 }
 
-async fn delete(visit: &mut Visit) -> Result<Shown, Trouble> {
+async fn delete(visit: &mut Visit) -> Result<Shown, PageError> {
     let user = visit.field("user").to_owned();
     check_confirmed(visit, &user)?;
     let found = users::credentials(&mut visit.client, std::slice::from_ref(&user)).await?;

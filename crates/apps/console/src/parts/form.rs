@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::Visit;
 
 const CONFIRM: &str = "confirm";
@@ -79,11 +79,11 @@ pub fn confirm(name: &str) -> Markup {
 }
 
 /// Fails unless the user typed the name.
-pub fn check_confirmed(visit: &Visit, name: &str) -> Result<(), Trouble> {
+pub fn check_confirmed(visit: &Visit, name: &str) -> Result<(), PageError> {
     if visit.field(CONFIRM) == name.trim() {
         Ok(())
     } else {
-        Err(Trouble::wrong(format!(
+        Err(PageError::wrong(format!(
             "Nothing was deleted. Type {name} to confirm."
         )))
     }

@@ -4,7 +4,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use crate::session::Session;
 use crate::site::navigation;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::Page;
 
 pub struct Frame<'a> {
@@ -66,6 +66,6 @@ impl Frame<'_> {
 }
 
 /// An error message.
-pub fn trouble(error: &Trouble) -> Markup {
-    html! { p.trouble role="alert" { (error.message) } }
+pub fn error_banner(error: &PageError) -> Markup {
+    html! { p."trouble" role="alert" { (error.message) } }
 }

@@ -42,7 +42,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let timeout: i64 = options.number("timeout")?.unwrap_or(30_000);
     properties.insert("default.api.timeout.ms".into(), timeout.to_string());
     let done = connect::admin(&properties)
-        .map_err(Trouble::from)
+        .map_err(CommandError::from)
         .and_then(|client| crate::progress::run(execute(client, &options, filters)));
     // As in Kafka, the message is on standard output and the exit status is 0. The exceptions are a change that failed
     // and a refused offsets file, even in a dry run: a script must not continue as if it had succeeded.
@@ -57,31 +57,31 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     };
     match done {
         Ok(done) => Ok(i32::from(changes && !done)),
-        Err(Trouble::Call(error)) => {
+        Err(CommandError::Call(error)) => {
             let shown = output::with_exception(&error);
             failed(shown.clone(), shown)
         }
-        Err(Trouble::Reset(Failure::Usage(message))) => Err(Stop::Usage(message)),
-        Err(Trouble::Reset(Failure::Exception { message, thrown })) => failed(message, thrown),
+        Err(CommandError::Reset(Failure::Usage(message))) => Err(Stop::Usage(message)),
+        Err(CommandError::Reset(Failure::Exception { message, thrown })) => failed(message, thrown),
     }
 }
 
 /// Why a command has failed.
-enum Trouble {
+enum CommandError {
     /// Printed with the name of Kafka's exception.
     Call(Error),
     Reset(Failure),
 }
 
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Trouble {
-        Trouble::Call(error)
+impl From<Error> for CommandError {
+    fn from(error: Error) -> CommandError {
+        CommandError::Call(error)
     }
 }
 
-impl From<Failure> for Trouble {
-    fn from(failure: Failure) -> Trouble {
-        Trouble::Reset(failure)
+impl From<Failure> for CommandError {
+    fn from(failure: Failure) -> CommandError {
+        CommandError::Reset(failure)
     }
 }
 
@@ -140,7 +140,7 @@ async fn execute(
     mut client: Client,
     options: &Options,
     (states, types): (Vec<String>, Vec<String>),
-) -> Result<bool, Trouble> {
+) -> Result<bool, CommandError> {
     if options.has("list") {
         let groups = collect::list(&mut client, &states, &types).await?;
         let (with_type, with_state) = (options.has("type"), options.has("state"));

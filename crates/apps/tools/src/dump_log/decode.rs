@@ -89,18 +89,18 @@ impl Decoder {
             _ => self.internal(record).unwrap_or_else(|error| {
                 let offset = record.offset.0;
                 let what = match error {
-                    Trouble::Unknown(kind) => {
+                    FormatError::Unknown(kind) => {
                         format!("Unknown record type {kind} at offset {offset}, skipping.")
                     }
-                    Trouble::Broken(reason) => format!("Error at offset {offset}, skipping. {reason}"),
+                    FormatError::Broken(reason) => format!("Error at offset {offset}, skipping. {reason}"),
                 };
                 (Some(what), None)
             }),
         }
     }
 
-    fn internal(self, record: &Record) -> Result<Shown, Trouble> {
-        let no_key = || Trouble::Broken("the record has no key".to_string());
+    fn internal(self, record: &Record) -> Result<Shown, FormatError> {
+        let no_key = || FormatError::Broken("the record has no key".to_string());
         let key = record.key.as_ref().ok_or_else(no_key)?;
         let value = record.value.as_ref();
         let (type_id, key, value) = match self {
@@ -151,23 +151,23 @@ impl Decoder {
 }
 
 /// Why an internal record can't be shown.
-enum Trouble {
+enum FormatError {
     Unknown(i32),
     Broken(String),
 }
 
-impl From<DecodeError> for Trouble {
-    fn from(error: DecodeError) -> Trouble {
+impl From<DecodeError> for FormatError {
+    fn from(error: DecodeError) -> FormatError {
         match error {
-            DecodeError::UnknownRecord { type_id } => Trouble::Unknown(type_id),
-            error => Trouble::Broken(error.to_string()),
+            DecodeError::UnknownRecord { type_id } => FormatError::Unknown(type_id),
+            error => FormatError::Broken(error.to_string()),
         }
     }
 }
 
-impl From<EncodeError> for Trouble {
-    fn from(error: EncodeError) -> Trouble {
-        Trouble::Broken(error.to_string())
+impl From<EncodeError> for FormatError {
+    fn from(error: EncodeError) -> FormatError {
+        FormatError::Broken(error.to_string())
     }
 }
 

@@ -210,7 +210,7 @@ impl NodeStorage {
         // Another founder may have won while this disk was being formatted. The next attempt joins its cluster.
         let others = member
             .appear(tree, now.wall.0)
-            .map_err(|trouble| match trouble {
+            .map_err(|error| match error {
                 MembershipError::Refused(reason) => MembershipError::Waits(reason),
                 other => other,
             })?;

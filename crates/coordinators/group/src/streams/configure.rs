@@ -28,7 +28,7 @@ pub(crate) struct Configured {
     /// The internal topics to create.
     pub(crate) missing: Vec<CreatableTopic>,
     /// The reason why no task can be assigned yet.
-    pub(crate) trouble: Option<Status>,
+    pub(crate) status: Option<Status>,
 }
 
 #[derive(Debug)]
@@ -67,15 +67,15 @@ pub(crate) fn configure(
         subtopologies: BTreeMap::new(),
         partitions: BTreeMap::new(),
         missing: Vec::new(),
-        trouble: None,
+        status: None,
     };
     match configuring.configure(&mut configured) {
         Ok(()) => Ok(configured),
         Err(Wrong::Topology(reason)) => refuse(ErrorCode::StreamsInvalidTopology, reason),
-        Err(Wrong::Topics(trouble)) => Ok(Configured {
+        Err(Wrong::Topics(status)) => Ok(Configured {
             subtopologies: BTreeMap::new(),
             missing: Vec::new(),
-            trouble: Some(trouble),
+            status: Some(status),
             ..configured
         }),
     }
@@ -112,7 +112,7 @@ impl<'a> Configuring<'a> {
         if !configured.missing.is_empty() {
             let names: Vec<Str> = configured.missing.iter().map(|t| t.name.clone()).collect();
             let reason = format!("Internal topics are missing: {}", some_of(names.iter()));
-            configured.trouble = Some(StatusCode::MissingInternalTopics.with(reason));
+            configured.status = Some(StatusCode::MissingInternalTopics.with(reason));
         }
         Ok(())
     }

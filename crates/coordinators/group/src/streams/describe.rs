@@ -51,7 +51,7 @@ impl StreamsGroups {
 /// Once all topics exist, internal topics are reported with their computed partition counts.
 fn topology(topology: &Topology, soft: Option<&Soft>) -> Described {
     let configured = soft.and_then(|soft| soft.configured.as_ref());
-    let configured = configured.filter(|of| of.trouble.is_none() && of.epoch == topology.epoch());
+    let configured = configured.filter(|of| of.status.is_none() && of.epoch == topology.epoch());
     let info = |topic: &recorded::TopicInfo| TopicInfo {
         name: topic.name.clone(),
         partitions: match configured.and_then(|of| of.partitions.get(&topic.name)) {

@@ -196,7 +196,7 @@ impl StreamsGroups {
         context: &mut ShardContext<'_>,
     ) -> i32 {
         let group = beat.change.group.clone();
-        let validated = match configured.trouble {
+        let validated = match configured.status {
             None => topology.epoch(),
             Some(_) => -1,
         };
@@ -337,7 +337,7 @@ impl StreamsGroups {
     }
 
     fn add_status(&mut self, beat: &mut Beat<'_>, configured: &Configured) {
-        beat.status.extend(configured.trouble.clone());
+        beat.status.extend(configured.status.clone());
         let soft = self.soft(&beat.change.group.id);
         if beat.request.shutdown_application && soft.stopped_by.is_none() {
             soft.stopped_by = Some(beat.new.id.clone());
@@ -412,7 +412,7 @@ impl Beat<'_> {
 
     /// A member cannot own tasks that do not exist.
     fn check_tasks(&self, configured: &Configured) -> Result<(), Refusal> {
-        let Some(reported) = Reported::of(self.request).filter(|_| configured.trouble.is_none())
+        let Some(reported) = Reported::of(self.request).filter(|_| configured.status.is_none())
         else {
             return Ok(());
         };
@@ -485,7 +485,7 @@ fn offsets(reported: &[TaskOffset], configured: &Configured) -> Result<BTreeMap<
     let mut offsets = BTreeMap::new();
     let exists = |reported: &&TaskOffset| {
         let subtopology = configured.subtopologies.get(&reported.subtopology_id);
-        let subtopology = subtopology.filter(|_| configured.trouble.is_none());
+        let subtopology = subtopology.filter(|_| configured.status.is_none());
         subtopology.is_some_and(|of| (0..of.tasks).contains(&reported.partition))
     };
     for reported in reported.iter().filter(exists) {

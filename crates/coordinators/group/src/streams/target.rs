@@ -70,7 +70,7 @@ impl Targeting<'_> {
 
     /// No tasks are assigned while a topic is missing.
     fn targets(&self, members: &BTreeMap<&Str, &StreamsMember>) -> Vec<TargetTasks> {
-        if self.configured.trouble.is_some() {
+        if self.configured.status.is_some() {
             return vec![TargetTasks::default(); members.len()];
         }
         let none = BTreeMap::new();

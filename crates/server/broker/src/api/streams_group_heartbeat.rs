@@ -28,7 +28,7 @@ pub(super) const API: Api = Api {
 /// Kafka's status `MISSING_INTERNAL_TOPICS`.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 /// The maximum number of topic errors reported to a member.
-const TROUBLES_SHOWN: usize = 3;
+const REPORTED_ERRORS_MAX: usize = 3;
 
 static WARNED: Once = Once::new();
 
@@ -106,13 +106,13 @@ fn make_missing(
         let reason = view.creations.refusal(&topic.name)?;
         Some(format!("{} ({reason})", topic.name))
     };
-    let troubles: Vec<String> = missing.iter().filter_map(refusal).collect();
-    if !troubles.is_empty() {
-        let more = match troubles.len().saturating_sub(TROUBLES_SHOWN) {
+    let errors: Vec<String> = missing.iter().filter_map(refusal).collect();
+    if !errors.is_empty() {
+        let more = match errors.len().saturating_sub(REPORTED_ERRORS_MAX) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let shown = troubles[..troubles.len().min(TROUBLES_SHOWN)].join(", ");
+        let shown = errors[..errors.len().min(REPORTED_ERRORS_MAX)].join(", ");
         add_detail(heartbeat, &format!("Creation failed: {shown}{more}."));
     }
     if let Some(request) = creation_of(view, missing, caller.now) {

@@ -12,7 +12,7 @@ use super::caller::Caller;
 
 /// A task for the housekeeping mailbox.
 #[derive(Debug)]
-pub enum Chore {
+pub enum HousekeepingTask {
     /// A segment was closed.
     Flush {
         partition: TopicIdPartition,

@@ -48,7 +48,7 @@ use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
 use crate::events::replication::{FollowersEvent, Following, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
-use crate::events::upkeep::{Chore, MovesEvent};
+use crate::events::upkeep::{HousekeepingTask, MovesEvent};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::unopened::UnopenedLog;
 use crate::view::topics;
@@ -159,7 +159,7 @@ impl Publisher {
                 out.post(LifecycleEvent::LogsLackRecords(incarnation));
             }
             out.post(LifecycleEvent::LogsLoaded);
-            out.post(Chore::LogsLoaded);
+            out.post(HousekeepingTask::LogsLoaded);
         }
     }
 
@@ -262,7 +262,7 @@ impl Publisher {
             .retire(hosted.dir(), name, kind, unique)
         {
             Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
-            Ok(path) => out.post(Chore::RemoveDir {
+            Ok(path) => out.post(HousekeepingTask::RemoveDir {
                 dir: hosted.dir(),
                 path,
                 due: now.mono + delay.unwrap_or_default(),

@@ -26,7 +26,7 @@ use crate::events::mailbox::{Mailbox, Action};
 use crate::events::metadata::{ActiveController, MetadataEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
-use crate::events::upkeep::Chore;
+use crate::events::upkeep::HousekeepingTask;
 use crate::metadata::log_ends::LogEnds;
 use crate::metadata::probes::{Probed, Probes};
 use crate::metadata::raft_calls::RaftCalls;
@@ -542,7 +542,7 @@ impl Quorum {
             epoch: p.epoch,
         };
         match self.raft.begin_snapshot(id, p.timestamp, now.wall) {
-            Ok(builder) => out.post(Chore::Snapshot {
+            Ok(builder) => out.post(HousekeepingTask::Snapshot {
                 builder: Box::new(builder),
                 image: Box::new(image),
             }),

@@ -17,7 +17,7 @@ use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::metadata::{MetadataEvent, QuorumEvent};
 use crate::events::reply::Outbox;
-use crate::events::upkeep::Chore;
+use crate::events::upkeep::HousekeepingTask;
 use crate::partitions::checkpoints::{self, Row, rows};
 use crate::partitions::hosted::Hosted;
 
@@ -413,20 +413,20 @@ fn flush_work(
 }
 
 impl Mailbox for Housekeeper {
-    type Event = Chore;
+    type Event = HousekeepingTask;
 
-    fn step(&mut self, chore: Chore, now: Now, out: &mut Outbox) {
-        match chore {
+    fn step(&mut self, task: HousekeepingTask, now: Now, out: &mut Outbox) {
+        match task {
             // Shutdown syncs all pending data together.
-            Chore::Flush { .. } if self.broker.partitions.is_stopping() => {}
-            Chore::Flush { partition, flush } => self.flush(partition, &flush, now, out),
-            Chore::RemoveDir { dir, path, due } => {
+            HousekeepingTask::Flush { .. } if self.broker.partitions.is_stopping() => {}
+            HousekeepingTask::Flush { partition, flush } => self.flush(partition, &flush, now, out),
+            HousekeepingTask::RemoveDir { dir, path, due } => {
                 self.removals.insert((due, path), dir);
                 self.renamed.insert(dir);
                 self.schedule.renames = self.schedule.renames.min(now.mono + RENAMES_PAUSE);
             }
-            Chore::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
-            Chore::Snapshot { builder, image } => {
+            HousekeepingTask::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
+            HousekeepingTask::Snapshot { builder, image } => {
                 let id = builder.id();
                 let written = self.write_snapshot(*builder, &image, now);
                 match &written {
@@ -435,18 +435,18 @@ impl Mailbox for Housekeeper {
                 }
                 out.post(QuorumEvent::SnapshotWritten(id, written.is_ok()));
             }
-            Chore::NewLogs(ids) => {
+            HousekeepingTask::NewLogs(ids) => {
                 self.new_logs.extend(ids);
                 self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_PAUSE);
             }
-            Chore::LogsLoaded => {
+            HousekeepingTask::LogsLoaded => {
                 // As in Kafka, the first check runs soon after startup.
                 let s = &self.broker.view.settings;
                 let delay = s.retention_check_interval.min(s.initial_task_delay);
                 self.schedule.retention = now.mono + delay;
                 self.schedule.rest = now.mono + REST_AFTER;
             }
-            Chore::Stop => self.stopped = true,
+            HousekeepingTask::Stop => self.stopped = true,
         }
     }
 

@@ -28,7 +28,7 @@ const MOVED: &[(&str, &str)] = &[
     ("milena_broker::unopened", "milena_broker::partitions::unopened"),
     ("milena_group::consumer::migrate", "milena_group::shard::migrate"),
     ("milena_node::admission", "milena_node::connections::admission"),
-    ("milena_node::aside", "milena_node::edge::aside"),
+    ("milena_node::aside", "milena_node::edge::offload"),
     ("milena_node::certificates", "milena_node::tls::certificates"),
     ("milena_node::clock", "milena_node::os::clock"),
     ("milena_node::connection", "milena_node::clients::connection"),

@@ -1,7 +1,7 @@
 //! Parked requests and fetch sessions. A parked request supplies its own continuation, so nothing here depends on a
 //! particular API.
 
-pub(crate) mod aside;
+pub(crate) mod offload;
 pub(crate) mod expedite;
 pub(crate) mod parked;
 pub(crate) mod producer_ids;
@@ -16,7 +16,7 @@ use milena_replica::{AppendRefused, Appended};
 
 use crate::events::coordinators::LogEvent;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::Chore;
+use crate::events::upkeep::HousekeepingTask;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::stripes::Stripes;
@@ -64,7 +64,7 @@ impl Waiting {
                 hosted.traffic.appended(records, appended.bytes);
                 if let Some(flush) = appended.rolled.take() {
                     let partition = id;
-                    out.post(Chore::Flush { partition, flush });
+                    out.post(HousekeepingTask::Flush { partition, flush });
                 }
                 self.wake(id, out);
                 Ok(appended)

@@ -18,7 +18,7 @@ use crate::start::NODE;
 
 const ONE: &str = "/data/one";
 const TWO: &str = "/data/two";
-const ASIDE: &str = "/data/aside";
+const SPARE: &str = "/data/aside";
 
 fn config(log_dirs: &[&str]) -> NodeConfig {
     let dirs = format!("log.dirs={}", log_dirs.join(","));
@@ -99,7 +99,7 @@ fn set_meta(disk: &Arc<dyn Disk>, dir: &str, text: &str) {
 #[test]
 fn an_empty_directory_is_refused_if_it_held_partitions() {
     let disk = used();
-    rename(&disk, TWO, ASIDE);
+    rename(&disk, TWO, SPARE);
     disk.create_dir_all(Path::new(TWO)).unwrap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
     assert!(message.contains("is its disk mounted?"), "{message}");
@@ -114,7 +114,7 @@ fn an_empty_directory_is_refused_if_it_held_partitions() {
 #[test]
 fn an_empty_metadata_log_directory_is_refused_with_the_same_hint() {
     let disk = used();
-    rename(&disk, ONE, ASIDE);
+    rename(&disk, ONE, SPARE);
     disk.create_dir_all(Path::new(ONE)).unwrap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();
     assert!(message.contains("is its disk mounted?"), "{message}");
@@ -148,9 +148,9 @@ fn an_empty_directory_next_to_partitions_is_refused_if_the_metadata_is_lost() {
 fn swapped_disks_are_refused() {
     let disk = used();
     let swap = || {
-        rename(&disk, ONE, ASIDE);
+        rename(&disk, ONE, SPARE);
         rename(&disk, TWO, ONE);
-        rename(&disk, ASIDE, TWO);
+        rename(&disk, SPARE, TWO);
     };
     swap();
     let message = start_on(&disk, &[ONE, TWO]).unwrap_err();

@@ -51,7 +51,7 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
 }
 
 #[test]
-fn a_log_is_deleted_by_a_record_but_only_set_aside_by_a_snapshot() {
+fn a_log_is_deleted_by_a_record_but_only_marked_stray_by_a_snapshot() {
     let topic_id = Uuid::from_parts(1, 1);
     let last = |offset| Provenance {
         offset: milena_base::Offset(offset),

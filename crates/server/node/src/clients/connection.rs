@@ -23,7 +23,7 @@ use crate::clients::transmit::{Sent, Transmit};
 use crate::connections::memory::{Claim, RequestMemory};
 use crate::connections::{SequencedReply, Traffic};
 use crate::edge::Edge;
-use crate::edge::aside::Work;
+use crate::edge::offload::Work;
 use crate::os::socket::close_gracefully;
 use crate::threads::network_threads;
 use crate::tls::Tls;
@@ -356,11 +356,11 @@ impl Task {
         let times = self.times.begin(&counts.requests, &incoming, id, now.mono);
         let caller = self.edge.broker.caller(&self.peer.end, &incoming, now);
         let own = &mut self.connection;
-        if let Some(aside) = self.edge.broker.waiting.aside(&caller, &incoming) {
+        if let Some(queue) = self.edge.broker.waiting.offload_queue(&caller, &incoming) {
             own.settle(sequence, Reply::Held);
             return self
                 .edge
-                .run_aside(aside, Work::Request(Box::new((caller, incoming))));
+                .offload(queue, Work::Request(Box::new((caller, incoming))));
         }
         let reply = self.edge.handle(&caller, incoming, &mut self.outbox);
         own.settle(sequence, reply);

@@ -2,7 +2,7 @@
 //! mailboxes.
 
 pub mod app_metrics;
-pub mod aside;
+pub mod offload;
 pub mod inboxes;
 pub mod last_minute;
 pub mod shared_mailbox;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use milena_base::{LogLimit, NoRoom};
 use milena_broker::{
-    Aside, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
+    OffloadQueue, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
     PeerResponse, Action, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
@@ -27,7 +27,7 @@ use crate::connections::admission::Admission;
 use crate::connections::connection_rates::ConnectionRates;
 use crate::connections::host_names::HostNames;
 use crate::connections::memory::RequestMemory;
-use crate::edge::aside::{AsideThreads, Work};
+use crate::edge::offload::{OffloadThreads, Work};
 use crate::edge::inboxes::Inboxes;
 use crate::edge::last_minute::LastMinute;
 use crate::os::clock::Clock;
@@ -106,7 +106,7 @@ pub struct Edge {
     pub certificates: Certificates,
     pub request_memory: RequestMemory,
     pub senders: Senders,
-    pub aside: AsideThreads,
+    pub offload: OffloadThreads,
     pub connections: Connections,
     /// For the metrics.
     pub last_minute: LastMinute,
@@ -136,7 +136,7 @@ impl Edge {
             client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, NoRoom::Skip),
             certificates,
             senders,
-            aside: AsideThreads::default(),
+            offload: OffloadThreads::default(),
             connections: Connections::default(),
             last_minute: LastMinute::default(),
             served: watch::Sender::new(false),
@@ -281,10 +281,10 @@ impl Edge {
             action @ milena_broker::each_mailbox!(any_mailbox) => senders.mailboxes.send(action),
             Action::Deferred(work) => {
                 // An append to a partition that is not hosted here fails immediately.
-                let aside = Aside::Directory(work.dir().unwrap_or_default());
-                self.run_aside(aside, Work::Deferred(work));
+                let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
+                self.offload(queue_id, Work::Deferred(work));
             }
-            Action::Large(response) => self.run_aside(Aside::Large, Work::Large(response)),
+            Action::Large(response) => self.offload(OffloadQueue::Large, Work::Large(response)),
             Action::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
             Action::Remote(task) => self.run_remote(task),
             Action::WaiterDeadline => send(senders.waiters.send(true)),
@@ -320,47 +320,47 @@ impl Edge {
     }
 
     /// Queues work on the given thread, starting it if necessary.
-    pub fn run_aside(&self, aside: Aside, work: Work) {
-        let mut queues = self.aside.queues();
-        let queue = queues.entry(aside).or_default();
+    pub fn offload(&self, queue_id: OffloadQueue, work: Work) {
+        let mut queues = self.offload.queues();
+        let queue = queues.entry(queue_id).or_default();
         queue.work.push_back(work);
         if !queue.has_thread {
             // If the thread cannot be started now, `watch` retries.
-            queue.has_thread = self.start_thread(aside);
+            queue.has_thread = self.start_thread(queue_id);
         }
-        self.aside.has_work.notify_all();
+        self.offload.has_work.notify_all();
     }
 
     /// Replaces the thread of a directory that went offline, because the old one may be blocked forever.
     pub fn replace_lost_threads(&self) {
-        for (aside, queue) in self.aside.queues().iter_mut() {
-            let is_lost = match aside {
-                Aside::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
-                Aside::Large | Aside::Logins => false,
+        for (queue_id, queue) in self.offload.queues().iter_mut() {
+            let is_lost = match queue_id {
+                OffloadQueue::Directory(dir) => self.broker.partitions.dirs.get(*dir).is_offline(),
+                OffloadQueue::Large | OffloadQueue::Logins => false,
             };
             if !queue.work.is_empty() && (is_lost || !queue.has_thread) {
-                queue.has_thread |= self.start_thread(*aside);
+                queue.has_thread |= self.start_thread(*queue_id);
             }
         }
     }
 
-    fn start_thread(&self, aside: Aside) -> bool {
+    fn start_thread(&self, queue_id: OffloadQueue) -> bool {
         let Some(edge) = self.itself() else {
             return false; // the node is stopping
         };
         let work = move || {
-            if aside == Aside::Large {
+            if queue_id == OffloadQueue::Large {
                 thread::yield_cores();
             }
             let mut out = Outbox::default();
-            while let Some(work) = edge.aside.next(aside) {
-                edge.do_aside(work, &mut out);
+            while let Some(work) = edge.offload.next(queue_id) {
+                edge.run_offloaded(work, &mut out);
             }
         };
         thread::try_spawn("aside", work).is_ok()
     }
 
-    fn do_aside(&self, work: Work, out: &mut Outbox) {
+    fn run_offloaded(&self, work: Work, out: &mut Outbox) {
         match work {
             Work::Request(request) => {
                 let (caller, incoming) = *request;

@@ -221,7 +221,7 @@ fn machine(edge: &Edge) -> Machine {
         handlers_idle: idle(|mark| mark.executed),
         listeners_before: (time, from.listeners),
         listeners: until.listeners,
-        requests_queued: edge.aside.waiting(),
+        requests_queued: edge.offload.waiting(),
         request_memory: edge.request_memory.seen(),
         process: platform::process(started),
     }

@@ -36,7 +36,7 @@ pub struct Client {
     responses: BTreeMap<u64, Result<Response, Code>>,
     has_changed: bool,
     /// The last connection error, and the number of failures since the last success.
-    trouble: String,
+    last_error: String,
     failed: usize,
     /// Whether any connection has failed, so that ZooKeeper may have started only now.
     pub was_unreachable: bool,
@@ -66,7 +66,7 @@ impl Client {
             in_flight: 0..0,
             responses: BTreeMap::new(),
             has_changed: false,
-            trouble: "the server did not respond in time".to_owned(),
+            last_error: "the server did not respond in time".to_owned(),
             failed: 0,
             was_unreachable: false,
             own_address: None,
@@ -90,7 +90,7 @@ impl Client {
         let failures = tries.saturating_mul(self.session.address().servers.len());
         while !self.session.is_open() {
             if self.now() >= until || self.failed >= failures {
-                return Err(format!("{}: {}", self.session.address(), self.trouble));
+                return Err(format!("{}: {}", self.session.address(), self.last_error));
             }
             self.step(until);
         }
@@ -196,7 +196,7 @@ impl Client {
     }
 
     fn lose(&mut self, reason: &dyn std::fmt::Display) {
-        self.trouble = reason.to_string();
+        self.last_error = reason.to_string();
         self.failed += 1;
         self.was_unreachable = true;
         self.socket = None;
@@ -225,7 +225,7 @@ impl Client {
                 }
             }
             Action::Close(reason) => {
-                self.trouble = reason;
+                self.last_error = reason;
                 self.socket = None;
             }
             Action::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),

@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::parts::tool_host::ToolHost;
 
 /// Output that indicates a damaged file.
-const TROUBLES: &[&str] = &[
+const ERROR_MARKERS: &[&str] = &[
     "isvalid: false",
     "ismatch",
     "xception",
@@ -18,7 +18,7 @@ const TROUBLES: &[&str] = &[
 ];
 
 /// A false alarm: the tool treats every segment as the first of its log and prints this for the others.
-const NO_TROUBLE: &str = "-1 is followed by ";
+const FALSE_ALARM: &str = "-1 is followed by ";
 
 /// Counts of what was read.
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ pub fn all(tools: &mut ToolHost, data: &Path) -> Result<Counts, String> {
     for (flag, files) in kinds.iter().filter(|(_, files)| !files.is_empty()) {
         let output = tools.ok("kafka-dump-log", &[flag, "--files", &files.join(",")], "")?;
         let bad = |line: &&str| {
-            TROUBLES.iter().any(|t| line.contains(t)) && !line.trim_start().starts_with(NO_TROUBLE)
+            ERROR_MARKERS.iter().any(|t| line.contains(t)) && !line.trim_start().starts_with(FALSE_ALARM)
         };
         if let Some(line) = output.out.lines().chain(output.err.lines()).find(bad) {
             return Err(format!("kafka-dump-log {flag}: {line}"));

@@ -12,7 +12,7 @@ use super::filter::{From, RecordFilter};
 use super::search::Search;
 use super::transactions::Outcome;
 use crate::queries;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const PAGE: Page = Page {
@@ -21,7 +21,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let name = visit.names[0].clone();
     let topic = queries::topic(&mut visit.client, &name).await?;
     let mut filter = RecordFilter::of(&visit)?;
@@ -31,7 +31,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         filter.from = From::Offset(
             offset
                 .parse()
-                .map_err(|_| Trouble::wrong(format!("{offset:?} is not a valid offset.")))?,
+                .map_err(|_| PageError::wrong(format!("{offset:?} is not a valid offset.")))?,
         );
     }
     let from = filter.from.clone();
@@ -42,7 +42,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
         return one(&mut search, &name, &part, &from).await;
     }
     if from == From::Live {
-        return Err(Trouble::wrong("A live view cannot be downloaded."));
+        return Err(PageError::wrong("A live view cannot be downloaded."));
     }
     let lines = Body::made(|pieces| async move {
         while let Ok(record) = search
@@ -60,15 +60,15 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
 }
 
 /// The key or value of the record at an offset.
-async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Result<Shown, Trouble> {
-    let gone = || Trouble::not_there("This record no longer exists.");
+async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Result<Shown, PageError> {
+    let gone = || PageError::not_there("This record no longer exists.");
     let record = search.next().await?.map_err(|_| gone())?;
     // If it was deleted, the search finds a later one.
     if *from != From::Offset(record.offset) {
         return Err(gone());
     }
     if record.omitted_bytes.is_some() {
-        return Err(Trouble::wrong(
+        return Err(PageError::wrong(
             "This record is too large for the console. Read it with a consumer.",
         ));
     }

@@ -3,7 +3,7 @@
 use milena_base::UtcTime;
 use milena_client::now_millis;
 
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::Visit;
 
 pub const FROM: [(&str, &str); 5] = [
@@ -41,12 +41,12 @@ pub struct RecordFilter {
 }
 
 impl RecordFilter {
-    pub fn of(visit: &Visit) -> Result<RecordFilter, Trouble> {
+    pub fn of(visit: &Visit) -> Result<RecordFilter, PageError> {
         let partition = match visit.field("partition") {
             "" => None,
             text => Some(
                 text.parse()
-                    .map_err(|_| Trouble::wrong(format!("{text} is not a partition number.")))?,
+                    .map_err(|_| PageError::wrong(format!("{text} is not a partition number.")))?,
             ),
         };
         let text = |name| visit.field(name).to_owned();
@@ -80,14 +80,14 @@ impl RecordFilter {
     }
 }
 
-fn from(from: &str, at: &str, now: i64) -> Result<From, Trouble> {
+fn from(from: &str, at: &str, now: i64) -> Result<From, PageError> {
     Ok(match from {
         "oldest" => From::Oldest,
         "live" => From::Live,
         "offset" if at.contains(':') => From::Offsets(offsets(at)?),
         "offset" => From::Offset(
             at.parse()
-                .map_err(|_| Trouble::wrong(format!("{at:?} is not a valid offset.")))?,
+                .map_err(|_| PageError::wrong(format!("{at:?} is not a valid offset.")))?,
         ),
         "time" => From::Time(time(at, now)?),
         _ if at.contains(':') => From::Newest(offsets(at)?),
@@ -96,20 +96,20 @@ fn from(from: &str, at: &str, now: i64) -> Result<From, Trouble> {
 }
 
 /// `0:17,1:25`: partitions with their offsets.
-fn offsets(text: &str) -> Result<Vec<(i32, i64)>, Trouble> {
+fn offsets(text: &str) -> Result<Vec<(i32, i64)>, PageError> {
     let pair = |pair: &str| {
         let (partition, offset) = pair.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
     let pairs: Option<Vec<_>> = text.split(',').map(pair).collect();
     pairs
-        .ok_or_else(|| Trouble::wrong(format!("{text:?} is not a list of partition:offset pairs.")))
+        .ok_or_else(|| PageError::wrong(format!("{text:?} is not a list of partition:offset pairs.")))
 }
 
 /// Parses `15m`, `2026-12-24 18:00:05` or a timestamp into milliseconds since 1970.
-pub fn time(text: &str, now: i64) -> Result<i64, Trouble> {
+pub fn time(text: &str, now: i64) -> Result<i64, PageError> {
     read_time(text, now).ok_or_else(|| {
-        Trouble::wrong(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
+        PageError::wrong(format!("{text:?} is not a valid time. Enter an age such as 15m, 2h or 3d, or a UTC date such as 2026-12-24 18:00."))
     })
 }
 

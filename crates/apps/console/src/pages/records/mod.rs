@@ -18,9 +18,9 @@ use milena_web::{Pairs, Pieces, path};
 
 use super::topic::tabs;
 use crate::queries;
-use crate::parts::{bytes, choice, count, field, many, search as search_form, trouble};
+use crate::parts::{bytes, choice, count, field, many, search as search_form, error_banner};
 use crate::schemas;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 use filter::{FROM, RecordFilter};
 use render::{FORMS, Form};
@@ -40,7 +40,7 @@ const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"record
 const LINK_BYTES_MAX: usize = 4000;
 const TABLE_END: &str = "</tbody></table></div>";
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let name = visit.names[0].clone();
     let topic = queries::topic(&mut visit.client, &name).await?;
     let filter = RecordFilter::of(&visit)?;
@@ -93,7 +93,7 @@ async fn found(
     pieces.send(TABLE_END).await?;
     let below = match ended {
         Ok(end) => summary(&search, end, topic, query),
-        Err(error) => trouble(&error),
+        Err(error) => error_banner(&error),
     };
     pieces.send(below.into_string()).await
 }

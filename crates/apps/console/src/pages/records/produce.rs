@@ -11,9 +11,9 @@ use milena_web::path;
 
 use super::super::topic::tabs;
 use crate::queries;
-use crate::parts::{Button, field, form, hidden, long_field, switch, trouble};
+use crate::parts::{Button, field, form, hidden, long_field, switch, error_banner};
 use crate::schemas;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit, new_client};
 
 const HERE: &str = "new-record";
@@ -31,7 +31,7 @@ const LINE: &str = "--topic {topic}[?value-subject  --schema-registry {registry}
                     [?key  --reader-property parse.key=true --reader-property key.separator='|']\
                     [?null  --reader-property null.marker=NULL] <<< [?headers {headers}'|'][?key {key}'|'][?null NULL][!null {value}]";
 
-async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
+async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let name = visit.names[0].clone();
     queries::topic(&mut visit.client, &name).await?;
     if visit.form.is_none() {
@@ -39,7 +39,7 @@ async fn show(mut visit: Visit) -> Result<Shown, Trouble> {
     }
     match produce(&visit, &name).await {
         Err(error) => {
-            let body = page(&visit, &name, trouble(&error)).await;
+            let body = page(&visit, &name, error_banner(&error)).await;
             Ok(Shown::Rejected(error.status, name, body))
         }
         done => done,
@@ -95,7 +95,7 @@ async fn subject(visit: &Visit, topic: &str, part: &str) -> String {
     found.map(|_| subject).unwrap_or_default()
 }
 
-async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
+async fn produce(visit: &Visit, topic: &str) -> Result<Shown, PageError> {
     let encode = async |part: &str, text: Option<&str>| {
         let Some(text) = text else {
             return Ok(None);
@@ -135,7 +135,7 @@ async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
     let written = producer.take_written();
     let written = written
         .first()
-        .ok_or_else(|| Trouble::new(502, "The broker did not return the record's offset."))?;
+        .ok_or_else(|| PageError::new(502, "The broker did not return the record's offset."))?;
     let (partition, offset) = (written.partition, written.base_offset);
     visit.done(
         format!("The record was written at offset {offset} of partition {partition}."),
@@ -144,7 +144,7 @@ async fn produce(visit: &Visit, topic: &str) -> Result<Shown, Trouble> {
 }
 
 /// `name:value,name:value`.
-fn headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, Trouble> {
+fn headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, PageError> {
     let header = |pair: &str| {
         let (name, value) = pair.split_once(':')?;
         Some((
@@ -155,6 +155,6 @@ fn headers(text: &str) -> Result<Vec<(Str, Option<Bytes>)>, Trouble> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let headers: Option<Vec<_>> = pairs.map(header).collect();
     headers.ok_or_else(|| {
-        Trouble::wrong("Headers must have the form name:value, separated by commas.")
+        PageError::wrong("Headers must have the form name:value, separated by commas.")
     })
 }

@@ -18,7 +18,7 @@ use super::unescape::unescaped;
 use crate::queries::{Partition, Time, offsets};
 use crate::schemas;
 use crate::session::Session;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 
 /// The number of records per page.
 const FOUND_MAX: usize = 50;
@@ -78,7 +78,7 @@ async fn starts(
     from: &From,
     begins: &BTreeMap<Partition, i64>,
     ends: &BTreeMap<Partition, i64>,
-) -> Result<BTreeMap<Partition, i64>, Trouble> {
+) -> Result<BTreeMap<Partition, i64>, PageError> {
     let within = |(partition, end): (&Partition, &i64), offset: i64| {
         let begin = begins.get(partition).copied().unwrap_or_default();
         (partition.clone(), offset.clamp(begin.min(*end), *end))
@@ -119,13 +119,13 @@ impl Search {
         session: Arc<Session>,
         topic: &MetadataResponseTopic,
         filter: RecordFilter,
-    ) -> Result<Search, Trouble> {
+    ) -> Result<Search, PageError> {
         let name = topic.name.clone().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|p| p.partition_index);
         let partitions = partitions.filter(|p| filter.partition.is_none_or(|own| own == *p));
         let partitions: Vec<Partition> = partitions.map(|p| (name.clone(), p)).collect();
         if partitions.is_empty() {
-            return Err(Trouble::not_there(format!(
+            return Err(PageError::not_there(format!(
                 "The topic {name} has no such partition."
             )));
         }
@@ -164,7 +164,7 @@ impl Search {
     }
 
     /// The next matching record, or the reason why the search ended.
-    pub async fn next(&mut self) -> Result<Result<ConsumerRecord, End>, Trouble> {
+    pub async fn next(&mut self) -> Result<Result<ConsumerRecord, End>, PageError> {
         if self.scanned.found >= FOUND_MAX && self.filter.from != From::Live {
             return Ok(Err(End::Enough));
         }
@@ -218,7 +218,7 @@ impl Search {
             || self.scanned.bytes > BYTES_MAX && self.filter.from != From::Live
     }
 
-    async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, End>, Trouble> {
+    async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, End>, PageError> {
         loop {
             if self.is_over_limit() {
                 return Ok(Err(End::Limit));
@@ -242,7 +242,7 @@ impl Search {
         }
     }
 
-    async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, End>, Trouble> {
+    async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, End>, PageError> {
         loop {
             let Direction::Backwards { ready, highs, .. } = &mut self.way else {
                 return Ok(Err(End::All));
@@ -272,7 +272,7 @@ impl Search {
     }
 
     /// Reads the records before the last window.
-    async fn read_window(&mut self) -> Result<(), Trouble> {
+    async fn read_window(&mut self) -> Result<(), PageError> {
         let Direction::Backwards { window, highs, .. } = &self.way else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use milena_schemas::json::Json;
 use super::JSON_HEADER;
 use crate::parts::{Button, choice, form};
 use crate::schemas::Api;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Shown, Visit};
 
 const LEVELS: [&str; 7] = [
@@ -29,7 +29,7 @@ fn config_path(subject: Option<&str>) -> String {
 }
 
 /// The level in effect, which a subject may inherit.
-pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, Trouble> {
+pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, PageError> {
     let config = api
         .get(&format!("{}?defaultToGlobal=true", config_path(subject)))
         .await?;
@@ -56,10 +56,10 @@ pub async fn change(
     api: &Api,
     subject: Option<&str>,
     path: &str,
-) -> Result<Shown, Trouble> {
+) -> Result<Shown, PageError> {
     let level = visit.field("level");
     if !LEVELS.contains(&level) {
-        return Err(Trouble::wrong(format!(
+        return Err(PageError::wrong(format!(
             "{level:?} is not a compatibility level."
         )));
     }

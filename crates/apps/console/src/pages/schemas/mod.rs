@@ -13,7 +13,7 @@ use crate::parts::{
     self, ROWS_MAX, choice, field, left, many, other_pages, right, search, table, tiles,
 };
 use crate::schemas::Api;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const LIST: Page = Page {
@@ -40,7 +40,7 @@ fn tabs(subject: &str, here: &str) -> Markup {
     parts::tabs("This subject", &["schemas", subject], &TABS, here)
 }
 
-async fn list(visit: Visit) -> Result<Shown, Trouble> {
+async fn list(visit: Visit) -> Result<Shown, PageError> {
     let api = Api::required(&visit.session)?;
     if visit.form.is_some() {
         return compatibility::change(&visit, &api, None, LIST.path).await;
@@ -92,7 +92,7 @@ async fn row(api: &Api, subject: &str) -> Vec<Markup> {
     ]
 }
 
-async fn subject(visit: Visit) -> Result<Shown, Trouble> {
+async fn subject(visit: Visit) -> Result<Shown, PageError> {
     let (api, name) = (Api::required(&visit.session)?, &visit.names[0]);
     let page = path(&["schemas", name]);
     if visit.form.is_some() {
@@ -128,13 +128,13 @@ async fn subject(visit: Visit) -> Result<Shown, Trouble> {
 }
 
 /// The latest version if `number` is empty.
-async fn version(api: &Api, subject: &str, number: &str) -> Result<Json, Trouble> {
+async fn version(api: &Api, subject: &str, number: &str) -> Result<Json, PageError> {
     let number = if number.is_empty() {
         Ok(-1)
     } else {
         number.parse::<i32>()
     };
-    let number = number.map_err(|_| Trouble::wrong("The version must be a number."))?;
+    let number = number.map_err(|_| PageError::wrong("The version must be a number."))?;
     api.get(&format!("{}/versions/{number}", subject_path(subject)))
         .await
 }

@@ -6,9 +6,9 @@ use milena_schemas::json::Json;
 use milena_web::path;
 
 use super::{JSON_HEADER, format, schema_text, tabs, version};
-use crate::parts::{Button, choice, field, form, long_field, second_button, trouble};
+use crate::parts::{Button, choice, field, form, long_field, second_button, error_banner};
 use crate::schemas::Api;
-use crate::trouble::Trouble;
+use crate::page_error::PageError;
 use crate::visit::{Page, Shown, Visit};
 
 pub const HERE: &str = "new-version";
@@ -54,7 +54,7 @@ impl Draft {
         }
     }
 
-    async fn latest(api: &Api, subject: &str) -> Result<Draft, Trouble> {
+    async fn latest(api: &Api, subject: &str) -> Result<Draft, PageError> {
         let latest = version(api, subject, "").await?;
         Ok(Draft {
             subject: subject.to_owned(),
@@ -67,9 +67,9 @@ impl Draft {
         })
     }
 
-    fn request(&self) -> Result<Json, Trouble> {
+    fn request(&self) -> Result<Json, PageError> {
         if self.subject.is_empty() || self.schema.trim().is_empty() {
-            return Err(Trouble::wrong("A subject and a schema are required."));
+            return Err(PageError::wrong("A subject and a schema are required."));
         }
         let references = match self.references.as_str() {
             "" => Json::Array(Vec::new()),
@@ -77,7 +77,7 @@ impl Draft {
                 .ok()
                 .filter(|it| matches!(it, Json::Array(_)))
                 .ok_or_else(|| {
-                    Trouble::wrong(format!(
+                    PageError::wrong(format!(
                         "The references must be a JSON array such as {REFERENCES_HINT}."
                     ))
                 })?,
@@ -91,7 +91,7 @@ impl Draft {
     }
 }
 
-async fn show(visit: Visit) -> Result<Shown, Trouble> {
+async fn show(visit: Visit) -> Result<Shown, PageError> {
     let api = Api::required(&visit.session)?;
     let draft = match visit.names.first() {
         Some(subject) if visit.form.is_none() => Draft::latest(&api, subject).await?,
@@ -118,7 +118,7 @@ async fn show(visit: Visit) -> Result<Shown, Trouble> {
         Err(error) => Ok(Shown::Rejected(
             error.status,
             title.into(),
-            body(trouble(&error)),
+            body(error_banner(&error)),
         )),
     }
 }
@@ -141,7 +141,7 @@ fn editor(visit: &Visit, api: &Api, draft: &Draft) -> Markup {
     form(visit, &action, Button::Does("Register"), fields, line)
 }
 
-async fn register(api: &Api, draft: &Draft) -> Result<String, Trouble> {
+async fn register(api: &Api, draft: &Draft) -> Result<String, PageError> {
     let target = format!("{}/versions", subject_path(&draft.subject));
     let versions = async || api.get(&target).await.ok();
     let before = versions().await;
@@ -155,7 +155,7 @@ async fn register(api: &Api, draft: &Draft) -> Result<String, Trouble> {
 }
 
 /// Checks against the versions that the subject's level requires, as a registration does.
-async fn test(api: &Api, draft: &Draft) -> Result<Markup, Trouble> {
+async fn test(api: &Api, draft: &Draft) -> Result<Markup, PageError> {
     let target = format!(
         "/compatibility{}/versions?verbose=true",
         subject_path(&draft.subject)
@@ -166,7 +166,7 @@ async fn test(api: &Api, draft: &Draft) -> Result<Markup, Trouble> {
         @if verdict.get("is_compatible") == Some(&true.into()) {
             p.notice role="status" { "The schema is compatible. It was not registered." }
         } @else {
-            div.trouble role="alert" {
+            div."trouble" role="alert" {
                 b { "The schema is not compatible." }
                 ul { @for message in messages.iter().filter_map(Json::as_str).filter_map(readable) { li { (message) } } }
             }

@@ -40,7 +40,7 @@ const SHARES_EVERY: Duration = Duration::from_secs(15);
 const SHARES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The mailbox that surveys the coordinators.
-pub struct Surveyor {
+pub struct LagSampler {
     broker: Broker,
     metrics_until: Instant,
     history_until: Instant,
@@ -68,8 +68,8 @@ struct Begun {
     has_ends: bool,
 }
 
-impl Surveyor {
-    pub(crate) fn new(broker: Broker) -> Surveyor {
+impl LagSampler {
+    pub(crate) fn new(broker: Broker) -> LagSampler {
         let layers = broker.view.layers();
         let console = layers.current().text("console.listener");
         let (history_until, next) = if console.is_some_and(|at| !at.trim().is_empty()) {
@@ -78,7 +78,7 @@ impl Surveyor {
             (Instant::ZERO, Instant::NEVER)
         };
         drop(layers);
-        Surveyor {
+        LagSampler {
             broker,
             metrics_until: Instant::ZERO,
             history_until,
@@ -283,7 +283,7 @@ fn leader_of(image: &Image, (topic, partition): &Named) -> Option<(TopicIdPartit
     ))
 }
 
-impl Mailbox for Surveyor {
+impl Mailbox for LagSampler {
     type Event = SurveyEvent;
 
     fn step(&mut self, event: SurveyEvent, now: Now, out: &mut Outbox) {

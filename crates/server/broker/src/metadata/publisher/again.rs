@@ -10,7 +10,7 @@ use milena_metadata::PartitionDelta;
 
 use super::Publisher;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::Chore;
+use crate::events::upkeep::HousekeepingTask;
 
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
@@ -65,7 +65,7 @@ impl Publisher {
         match partitions.dirs.retire(dir, name, kind, unique) {
             Ok(path) if kind == DirectoryKind::Stray => self.strays.push(path),
             // It has no readers to wait for.
-            Ok(path) => out.post(Chore::RemoveDir {
+            Ok(path) => out.post(HousekeepingTask::RemoveDir {
                 dir,
                 path,
                 due: now.mono,

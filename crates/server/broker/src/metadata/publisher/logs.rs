@@ -11,7 +11,7 @@ use tracing::warn;
 use super::Publisher;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::{Chore, MovesEvent};
+use crate::events::upkeep::{HousekeepingTask, MovesEvent};
 use crate::partitions::dirs::OpenLog;
 use crate::partitions::hosted::Hosted;
 
@@ -141,7 +141,7 @@ impl Publisher {
             for entry in found {
                 match entry.kind {
                     DirectoryKind::Current => self.retire_if_stray(index, &entry.partition, out),
-                    DirectoryKind::Deleted => out.post(Chore::RemoveDir {
+                    DirectoryKind::Deleted => out.post(HousekeepingTask::RemoveDir {
                         dir: index,
                         path: entry.path,
                         due: milena_base::Instant::ZERO,
@@ -210,7 +210,7 @@ impl Publisher {
 /// Batches the log with earlier ones, because each post wakes a thread.
 fn report_new_log(id: TopicIdPartition, out: &mut Outbox) {
     match out.actions.last_mut() {
-        Some(Action::Chore(Chore::NewLogs(ids))) => ids.push(id),
-        _ => out.post(Chore::NewLogs(vec![id])),
+        Some(Action::Housekeeping(HousekeepingTask::NewLogs(ids))) => ids.push(id),
+        _ => out.post(HousekeepingTask::NewLogs(vec![id])),
     }
 }

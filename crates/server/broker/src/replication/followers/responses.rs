@@ -19,7 +19,7 @@ use super::retry::EarlyRetry;
 use crate::broker::Broker;
 use crate::events::peers::CallError;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::Chore;
+use crate::events::upkeep::HousekeepingTask;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::Lowered;
@@ -202,7 +202,7 @@ impl Copied<'_> {
         let lag = appended.map(|done| {
             if let Some(flush) = done.rolled {
                 let partition = self.id;
-                out.post(Chore::Flush { partition, flush });
+                out.post(HousekeepingTask::Flush { partition, flush });
             }
             if done.high_watermark_moved {
                 self.broker

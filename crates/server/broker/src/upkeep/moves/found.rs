@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::Moves;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::Chore;
+use crate::events::upkeep::HousekeepingTask;
 use crate::partitions::hosted::Hosted;
 use crate::partitions::recovery_points::Lowered;
 
@@ -50,7 +50,7 @@ impl Moves {
         };
         let is_of_topic = log.topic_id() == Some(id.topic_id);
         if !is_of_topic {
-            return self.set_aside(name, dir, log, out);
+            return self.mark_stray(name, dir, log, out);
         }
         if hosted.dir() != dir && hosted.future().is_none() {
             // The log may have been compacted while its copy was offline. The copy could then resurrect a record whose
@@ -67,16 +67,16 @@ impl Moves {
         }
         reached("a copy to another directory is found that nobody waits for");
         warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());
-        let aside = self.name_aside(dir, name);
-        match log.rename_dir(&aside) {
-            Ok(()) => self.remove_later(dir, aside, &log, now, out),
+        let deleted_path = self.deletion_path(dir, name);
+        match log.rename_dir(&deleted_path) {
+            Ok(()) => self.remove_later(dir, deleted_path, &log, now, out),
             Err(fault) => partitions.on_fault(fault, out),
         }
     }
 
     /// Keeps the copy of a topic that the metadata does not know. A move may have stopped after it deleted the
     /// original.
-    fn set_aside(&mut self, name: &TopicPartition, dir: usize, mut log: Log, out: &mut Outbox) {
+    fn mark_stray(&mut self, name: &TopicPartition, dir: usize, mut log: Log, out: &mut Outbox) {
         let stray = directory_as(name, DirectoryKind::Stray, Uuid::random(&mut self.prng));
         let stray = self.partitions.dirs.get(dir).log_dir.path().join(stray);
         match log.rename_dir(&stray) {
@@ -86,7 +86,7 @@ impl Moves {
                     .get(dir)
                     .log_dir
                     .partition_removed(name);
-                out.post(Chore::Checkpoint);
+                out.post(HousekeepingTask::Checkpoint);
                 warn!(
                     "{} was set aside: it belongs to an unknown topic with the same name, and may be the only copy of its records",
                     stray.display()

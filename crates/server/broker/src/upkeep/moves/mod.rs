@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::events::mailbox::Mailbox;
 use crate::events::reply::Outbox;
-use crate::events::upkeep::{Chore, MovesEvent};
+use crate::events::upkeep::{HousekeepingTask, MovesEvent};
 use crate::partitions::Partitions;
 use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
@@ -258,10 +258,10 @@ impl Moves {
         let Move { hosted, future, .. } = moving;
         let name = &hosted.partition.name;
         let (from, to) = (hosted.dir(), future.dir);
-        let aside = self.name_aside(from, name);
+        let deleted_path = self.deletion_path(from, name);
         let place = |old: &mut Log, new: &mut Log| -> Result<(), Fault> {
             let before = old.dir();
-            old.rename_dir(&aside)?;
+            old.rename_dir(&deleted_path)?;
             let placed = new.rename_dir(&dirs.get(to).log_dir.partition_path(name));
             if placed.is_err() {
                 old.rename_dir(&before)?;
@@ -285,11 +285,11 @@ impl Moves {
         hosted.set_future(None);
         let dir = dirs.get(to).log_dir.path().display();
         info!(partition = %name, "moved to {dir}");
-        self.remove_later(from, aside, &old, now, out);
+        self.remove_later(from, deleted_path, &old, now, out);
         Stepped::Done
     }
 
-    fn name_aside(&mut self, dir: usize, name: &TopicPartition) -> PathBuf {
+    fn deletion_path(&mut self, dir: usize, name: &TopicPartition) -> PathBuf {
         let unique = Uuid::random(&mut self.prng);
         let name = directory_as(name, DirectoryKind::Deleted, unique);
         self.partitions.dirs.get(dir).log_dir.path().join(name)
@@ -303,9 +303,9 @@ impl Moves {
         let Some(mut copy) = moving.future.take_log() else {
             return;
         };
-        let aside = self.name_aside(dir, &moving.hosted.partition.name);
-        match copy.rename_dir(&aside) {
-            Ok(()) => self.remove_later(dir, aside, &copy, now, out),
+        let deleted_path = self.deletion_path(dir, &moving.hosted.partition.name);
+        match copy.rename_dir(&deleted_path) {
+            Ok(()) => self.remove_later(dir, deleted_path, &copy, now, out),
             Err(fault) => self.partitions.on_fault(fault, out),
         }
     }
@@ -317,8 +317,8 @@ impl Moves {
             .get(dir)
             .log_dir
             .partition_removed(log.partition());
-        out.post(Chore::Checkpoint);
-        out.post(Chore::RemoveDir {
+        out.post(HousekeepingTask::Checkpoint);
+        out.post(HousekeepingTask::RemoveDir {
             dir,
             path,
             due: now.mono + log.options().file_delete_delay,

@@ -20,33 +20,33 @@ use super::truth::{Stored, Truth};
 
 /// Any error. In these tests, all errors come from the disk.
 #[derive(Debug)]
-pub struct Trouble(String);
+pub struct TestError(String);
 
-impl fmt::Display for Trouble {
+impl fmt::Display for TestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl From<Fault> for Trouble {
-    fn from(fault: Fault) -> Trouble {
-        Trouble(fault.to_string())
+impl From<Fault> for TestError {
+    fn from(fault: Fault) -> TestError {
+        TestError(fault.to_string())
     }
 }
 
-impl From<AppendError> for Trouble {
-    fn from(error: AppendError) -> Trouble {
-        Trouble(error.to_string())
+impl From<AppendError> for TestError {
+    fn from(error: AppendError) -> TestError {
+        TestError(error.to_string())
     }
 }
 
-impl From<io::Error> for Trouble {
-    fn from(error: io::Error) -> Trouble {
-        Trouble(error.to_string())
+impl From<io::Error> for TestError {
+    fn from(error: io::Error) -> TestError {
+        TestError(error.to_string())
     }
 }
 
-pub type Done = Result<(), Trouble>;
+pub type Done = Result<(), TestError>;
 
 pub struct Node {
     pub dir: LogDir,
@@ -80,7 +80,7 @@ fn options(scale: usize) -> LogOptions {
 }
 
 impl Node {
-    pub fn start(disk: &SimDisk, truth: &Truth) -> Result<Node, Trouble> {
+    pub fn start(disk: &SimDisk, truth: &Truth) -> Result<Node, TestError> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut dir = LogDir::lock(disk.clone(), root())?;
         dir.load()?;
@@ -246,7 +246,7 @@ impl Node {
 }
 
 /// Closes a log as if it were one of thousands, which share the syncs of their file system.
-fn close_with_others(dir: &LogDir, log: Log) -> Result<Closed, Trouble> {
+fn close_with_others(dir: &LogDir, log: Log) -> Result<Closed, TestError> {
     let unsynced = log.close_unsynced()?;
     dir.sync()?;
     if unsynced.rename_staged()? {

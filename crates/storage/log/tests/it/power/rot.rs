@@ -5,7 +5,7 @@
 use milena_base::Prng;
 use milena_disk::{Disk, OpenMode, SimDisk};
 
-use super::node::{Node, Trouble};
+use super::node::{Node, TestError};
 use super::script::Script;
 use super::truth::Truth;
 use super::{Counts, root};
@@ -31,7 +31,7 @@ fn stopped(seed: u64) -> (SimDisk, Truth) {
     (run.disk, run.truth)
 }
 
-fn start(disk: &SimDisk, truth: &Truth) -> Result<Node, Trouble> {
+fn start(disk: &SimDisk, truth: &Truth) -> Result<Node, TestError> {
     Node::start(disk, truth)
 }
 

@@ -83,7 +83,7 @@ impl Script {
         node.stop_cleanly(&mut self.truth)
     }
 
-    fn step(&mut self, mut node: Node) -> Result<Node, super::node::Trouble> {
+    fn step(&mut self, mut node: Node) -> Result<Node, super::node::TestError> {
         let truth = &mut self.truth;
         match self.prng.below(100) {
             0..24 => node.append_plain(truth, self.prng.below(200) as usize)?,

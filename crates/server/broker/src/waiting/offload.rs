@@ -1,4 +1,4 @@
-//! Selects the requests that run on the `aside` thread so that they do not block other clients: those for a slow log
+//! Selects the requests that run on the `offload_queue` thread so that they do not block other clients: those for a slow log
 //! directory, those whose response grows with the cluster, and Kerberos logins. Only the first bytes of a request are
 //! inspected.
 
@@ -16,7 +16,7 @@ const TOPICS_MAX: usize = 100;
 
 /// The queue in which a request waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Aside {
+pub enum OffloadQueue {
     /// The queue of a log directory, by its index in `log.dirs`.
     Directory(usize),
     /// The queue of requests whose responses grow with the cluster.
@@ -27,19 +27,19 @@ pub enum Aside {
 
 impl Waiting {
     /// The queue for a request, or `None` to handle it inline. The inline case is nearly free.
-    pub fn aside(&self, caller: &Caller, incoming: &Incoming) -> Option<Aside> {
+    pub fn offload_queue(&self, caller: &Caller, incoming: &Incoming) -> Option<OffloadQueue> {
         match incoming.api {
             ApiKey::SaslAuthenticate => {
                 let session = caller.session.as_ref();
                 let is_slow = session.is_some_and(|session| session.may_take_long());
-                is_slow.then_some(Aside::Logins)
+                is_slow.then_some(OffloadQueue::Logins)
             }
             ApiKey::Fetch => None,
             ApiKey::Produce if self.partitions.is_any_slow() => {
-                self.slow_dir(incoming).map(Aside::Directory)
+                self.slow_dir(incoming).map(OffloadQueue::Directory)
             }
             ApiKey::Produce => None,
-            api => self.is_large(api, incoming).then_some(Aside::Large),
+            api => self.is_large(api, incoming).then_some(OffloadQueue::Large),
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::{Aside, Caller, Deferred, Large};
+use milena_broker::{OffloadQueue, Caller, Deferred, Large};
 use milena_connection::Incoming;
 
 /// An idle thread exits after this time.
@@ -25,14 +25,14 @@ pub(super) struct Queue {
 
 /// The work queues of these threads.
 #[derive(Default)]
-pub struct AsideThreads {
-    queues: Mutex<BTreeMap<Aside, Queue>>,
+pub struct OffloadThreads {
+    queues: Mutex<BTreeMap<OffloadQueue, Queue>>,
     /// Wakes the threads when work arrives.
     pub(super) has_work: Condvar,
 }
 
-impl AsideThreads {
-    pub(super) fn queues(&self) -> MutexGuard<'_, BTreeMap<Aside, Queue>> {
+impl OffloadThreads {
+    pub(super) fn queues(&self) -> MutexGuard<'_, BTreeMap<OffloadQueue, Queue>> {
         self.queues.lock().expect("no panic while held")
     }
 
@@ -42,15 +42,15 @@ impl AsideThreads {
     }
 
     /// The next work item, or `None` if the thread should exit.
-    pub(super) fn next(&self, aside: Aside) -> Option<Work> {
-        let is_empty = |queues: &mut BTreeMap<Aside, Queue>| {
-            queues.get(&aside).is_none_or(|queue| queue.work.is_empty())
+    pub(super) fn next(&self, queue_id: OffloadQueue) -> Option<Work> {
+        let is_empty = |queues: &mut BTreeMap<OffloadQueue, Queue>| {
+            queues.get(&queue_id).is_none_or(|queue| queue.work.is_empty())
         };
         let waited = self
             .has_work
             .wait_timeout_while(self.queues(), LINGER, is_empty);
         let (mut queues, _) = waited.expect("no panic while held");
-        let queue = queues.get_mut(&aside)?;
+        let queue = queues.get_mut(&queue_id)?;
         let next = queue.work.pop_front();
         queue.has_thread = next.is_some();
         next

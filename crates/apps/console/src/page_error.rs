@@ -7,35 +7,35 @@ use milena_client::Error;
 
 /// One sentence for the user, and its HTTP status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct PageError {
     pub status: u16,
     pub message: String,
 }
 
-impl Trouble {
-    pub fn new(status: u16, message: impl Into<String>) -> Trouble {
+impl PageError {
+    pub fn new(status: u16, message: impl Into<String>) -> PageError {
         let message = message.into();
-        Trouble { status, message }
+        PageError { status, message }
     }
 
     /// Invalid input.
-    pub fn wrong(message: impl Into<String>) -> Trouble {
-        Trouble::new(400, message)
+    pub fn wrong(message: impl Into<String>) -> PageError {
+        PageError::new(400, message)
     }
 
-    pub fn not_there(message: impl Into<String>) -> Trouble {
-        Trouble::new(404, message)
+    pub fn not_there(message: impl Into<String>) -> PageError {
+        PageError::new(404, message)
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for PageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Trouble {
+impl From<Error> for PageError {
+    fn from(error: Error) -> PageError {
         use ErrorCode as E;
         let status = match error.code() {
             Some(
@@ -55,6 +55,6 @@ impl From<Error> for Trouble {
             } => format!(" The last error was: {last}"),
             _ => String::new(),
         };
-        Trouble::new(status, format!("{error}{last}"))
+        PageError::new(status, format!("{error}{last}"))
     }
 }
