@@ -185,11 +185,11 @@ fn upwards_of(source: &Source<'_>, all: &[Source<'_>]) -> Vec<String> {
         |to: &String| to != source.folder && source.floor_of(to).is_some_and(|to| to <= floor);
     let is_foreign = |name: &&str| {
         let of_crate = all.iter().filter(|other| other.krate == source.krate);
-        let homes: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
-        homes.iter().all(|home| home.folder != source.folder)
-            && homes
+        let defining_files: Vec<_> = of_crate.filter(|other| other.defines(name)).collect();
+        defining_files.iter().all(|file| file.folder != source.folder)
+            && defining_files
                 .iter()
-                .any(|home| home.floor_of(home.folder).is_some())
+                .any(|file| file.floor_of(file.folder).is_some())
     };
     let used = source.used().into_iter().filter(runs_up);
     let extended = source.extended().filter(is_foreign);

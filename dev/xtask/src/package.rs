@@ -106,11 +106,11 @@ pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, Str
 }
 
 /// Runs a script under systemd on a temporary copy of this machine, which has the package at `/milena.deb` and no
-/// network. Returns the output. `home` is a temporary directory.
-pub fn boot(package: &Path, script: &str, home: &Path) -> Result<String, String> {
+/// network. Returns the output. `temp_dir` is a temporary directory.
+pub fn boot(package: &Path, script: &str, temp_dir: &Path) -> Result<String, String> {
     let run = Command::new("unshare")
         .args(["--mount", "bash", "-c", MACHINE, "machine"])
-        .args([home, package])
+        .args([temp_dir, package])
         .args([script, UNIT])
         .output();
     let output = run.map_err(|error| format!("unshare: {error}"))?;

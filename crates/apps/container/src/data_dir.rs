@@ -215,8 +215,8 @@ mod tests {
 
     #[test]
     fn the_data_of_an_earlier_container_is_found() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = |name: &str| home.path().join(format!("kafka-logs-{name}"));
+        let temp = tempfile::tempdir().unwrap();
+        let dir = |name: &str| temp.path().join(format!("kafka-logs-{name}"));
         let data = dir("new");
         assert_eq!(of_earlier_container(&data), Ok(None));
         for name in ["a", "b"] {
@@ -250,17 +250,17 @@ mod tests {
 
     #[test]
     fn an_existing_directory_keeps_its_owner() {
-        let home = tempfile::tempdir().unwrap();
-        let data = home.path().join("data");
+        let temp = tempfile::tempdir().unwrap();
+        let data = temp.path().join("data");
         fs::create_dir(&data).unwrap();
         fs::write(data.join("meta.properties"), "").unwrap();
         let own = fs::metadata(&data).unwrap();
         let owner = claim(&data, None).unwrap();
         assert_eq!((owner.user, owner.group), (own.uid(), own.gid()));
         if is_root() {
-            let new = claim(&home.path().join("new/data"), None).unwrap();
+            let new = claim(&temp.path().join("new/data"), None).unwrap();
             assert_eq!(new.user, USER);
-            let parent = home.path().join("kafka");
+            let parent = temp.path().join("kafka");
             fs::create_dir_all(parent.join("data")).unwrap();
             assert_eq!(claim(&parent, None).unwrap().user, USER);
         }
@@ -268,8 +268,8 @@ mod tests {
 
     #[test]
     fn data_and_then_a_volume_choose_the_directory() {
-        let home = tempfile::tempdir().unwrap();
-        let [first, second] = ["a", "b"].map(|name| home.path().join(name).display().to_string());
+        let temp = tempfile::tempdir().unwrap();
+        let [first, second] = ["a", "b"].map(|name| temp.path().join(name).display().to_string());
         let candidates = [first.as_str(), second.as_str()];
         let volume_at = |at: &str| format!("2 1 8:1 /volumes/shop/_data {at} rw");
         assert_eq!(choose(&candidates, ""), first);

@@ -291,11 +291,11 @@ mod tests {
 
     #[test]
     fn data_that_was_written_under_bitnamis_rules_is_not_abandoned() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = home.path().display();
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().display();
         let abandons = |text: String| abandons_data(Image::Apache, &pairs(&text), "");
         assert!(!abandons(format!("KAFKA_CFG_LOG_DIRS={dir}")));
-        std::fs::write(home.path().join("meta.properties"), "").unwrap();
+        std::fs::write(temp.path().join("meta.properties"), "").unwrap();
         assert!(abandons(format!("KAFKA_CFG_LOG_DIRS={dir}")));
         assert!(abandons(format!(
             "KAFKA_LOG_DIRS={dir} KAFKA_CFG_NODE_ID=5"

@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn only_our_own_file_is_replaced() {
-        let home = tempfile::tempdir().unwrap();
-        let paths = ["sorted", "link", "free"].map(|name| home.path().join(name));
+        let temp = tempfile::tempdir().unwrap();
+        let paths = ["sorted", "link", "free"].map(|name| temp.path().join(name));
         let users = "auto.create.topics.enable=false\nlog.dirs=/data\nlog.retention.ms=-1\n";
         fs::write(&paths[0], users).unwrap();
         fs::set_permissions(&paths[0], fs::Permissions::from_mode(0o600)).unwrap();
@@ -196,10 +196,10 @@ mod tests {
 
     #[test]
     fn a_file_in_another_mounted_directory_is_not_ignored() {
-        let home = tempfile::tempdir().unwrap();
-        let environment = pairs(&format!("KAFKA_MOUNTED_CONF_DIR={}", home.path().display()));
+        let temp = tempfile::tempdir().unwrap();
+        let environment = pairs(&format!("KAFKA_MOUNTED_CONF_DIR={}", temp.path().display()));
         assert_eq!(check_mounted_dir(&environment), Ok(()));
-        fs::write(home.path().join(NAME), "").unwrap();
+        fs::write(temp.path().join(NAME), "").unwrap();
         assert!(check_mounted_dir(&environment).is_err());
     }
 }

@@ -219,9 +219,9 @@ mod tests {
 
     #[test]
     fn foreign_tools_are_not_replaced() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = home.path().join("bin");
-        let program = home.path().join("milena");
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("bin");
+        let program = temp.path().join("milena");
         let count = link_tools(&dir, &program).unwrap();
         assert_eq!(
             fs::read_link(dir.join("kafka-topics.sh")).ok(),

@@ -34,8 +34,8 @@ mod tests {
 
     #[test]
     fn the_port_is_requested_once_with_a_timeout() {
-        let home = tempfile::tempdir().expect("a directory");
-        let path = home.path().join("docker.sock");
+        let temp = tempfile::tempdir().expect("a directory");
+        let path = temp.path().join("docker.sock");
         assert_eq!(port(&path, "c1", "9092"), None, "the socket does not exist");
         let listener = UnixListener::bind(&path).expect("a socket");
         let server = thread::spawn(move || {

@@ -83,12 +83,12 @@ mod tests {
 
     #[test]
     fn new_files_get_the_owner_of_the_directory() {
-        let home = tempfile::tempdir().unwrap();
+        let temp = tempfile::tempdir().unwrap();
         // Only root can give a file away.
-        if lchown(home.path(), Some(4242), Some(4243)).is_err() {
+        if lchown(temp.path(), Some(4242), Some(4243)).is_err() {
             return;
         }
-        let (dir, outside) = (home.path().join("new/data"), home.path().join("outside"));
+        let (dir, outside) = (temp.path().join("new/data"), temp.path().join("outside"));
         let kept = KeptOwners(Vec::from_iter(Owned::of(&dir)));
         fs::create_dir_all(dir.join("t-0")).unwrap();
         fs::write(dir.join("t-0/log"), "").unwrap();
@@ -96,7 +96,7 @@ mod tests {
         std::os::unix::fs::symlink(&outside, dir.join("link")).unwrap();
         drop(kept);
         let owner = |path: &Path| fs::metadata(path).map(|it| (it.uid(), it.gid())).unwrap();
-        assert_eq!(owner(&home.path().join("new")), (4242, 4243));
+        assert_eq!(owner(&temp.path().join("new")), (4242, 4243));
         assert_eq!(owner(&dir.join("t-0/log")), (4242, 4243));
         assert_eq!(owner(&outside).0, 0);
     }

@@ -279,8 +279,8 @@ mod tests {
 
     #[test]
     fn a_cluster_grows_by_brokers_and_does_not_shrink() {
-        let home = tempfile::tempdir().unwrap();
-        let dir = ClusterDir(home.path().join("données \\ 数"));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let dir = ClusterDir(temp_dir.path().join("données \\ 数"));
         dir.create().unwrap();
         let prepare = |nodes| dir.prepare(nodes, Ports::default(), &Properties::default());
         prepare(3).unwrap();

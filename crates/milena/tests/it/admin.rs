@@ -7,20 +7,20 @@ use std::process::{Command, Stdio};
 
 use milena_testkit::check;
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 
 struct Shell {
-    home: Home,
+    node_dir: NodeDir,
     node: Node,
     commands: u32,
 }
 
 impl Shell {
     fn new() -> Shell {
-        let home = Home::new();
-        let node = home.start();
+        let node_dir = NodeDir::new();
+        let node = node_dir.start();
         Shell {
-            home,
+            node_dir,
             node,
             commands: 0,
         }
@@ -29,11 +29,11 @@ impl Shell {
     /// `file NAME TEXT`, `stdin TEXT | TOOL …` (`;` ends a line), `~TOOL …` (numbers are hidden), or `TOOL …`.
     /// Tools get the node's address; `WORK` is the test's directory.
     fn run(&mut self, line: &str) -> String {
-        let work = self.home.path().display().to_string();
+        let work = self.node_dir.path().display().to_string();
         if let Some(rest) = line.strip_prefix("file ") {
             let (name, text) = rest.split_once(' ').expect("a name and a text");
             let text = text.replace(';', "\n");
-            fs::write(self.home.path().join(name), text).expect("it can be written");
+            fs::write(self.node_dir.path().join(name), text).expect("it can be written");
             return String::new();
         }
         let (stdin, line) = match line.strip_prefix("stdin ") {

@@ -6,8 +6,8 @@ use milena_protocol::MetadataRequest;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_testkit::free_ports;
 
-use crate::cluster::{home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 use crate::wire::Wire;
 
 /// Requests a topic's metadata until it exists. Returns its partition count and replication factor.
@@ -31,21 +31,21 @@ fn auto_create(broker: &Node, topic: &'static str) -> (usize, usize) {
 #[test]
 fn keys_that_are_set_on_the_broker_override_the_controllers() {
     let ports = free_ports::<1>();
-    let homes = [
-        home(1, "controller", &ports).with("num.partitions", "3"),
-        home(2, "broker", &ports)
+    let node_dirs = [
+        node_dir(1, "controller", &ports).with("num.partitions", "3"),
+        node_dir(2, "broker", &ports)
             .with("num.partitions", "5")
             .with("default.replication.factor", "2"),
-        home(3, "broker", &ports),
+        node_dir(3, "broker", &ports),
     ];
-    let homes = homes.map(|home| {
-        let home = home.with("controller.quorum.voters", &static_voters(&ports));
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-        home
+    let node_dirs = node_dirs.map(|node_dir| {
+        let node_dir = node_dir.with("controller.quorum.voters", &static_voters(&ports));
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        node_dir
     });
-    let nodes = homes
+    let nodes = node_dirs
         .each_ref()
-        .map(Home::spawn)
+        .map(NodeDir::spawn)
         .map(|node| node.wait_ready());
     assert_eq!(auto_create(&nodes[1], "by-broker"), (5, 2));
     assert_eq!(auto_create(&nodes[2], "by-controller"), (3, 1));

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use milena_base::{ErrorCode, Prng};
 use milena_records::{BatchHeader, Codec, Compression, HEADER_BYTES};
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
 
 const LENGTH: usize = 8;
@@ -117,8 +117,8 @@ fn bad_contents() -> Vec<Case> {
 
 #[test]
 fn bad_batches_are_refused_and_nothing_is_stored() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("strict", 1, &[]);
     assert_eq!(wire.produce("strict", good().into(), -1).error_code, 0);
@@ -138,7 +138,7 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
     // As in Kafka, trailing bytes that are too few for a batch header are dropped.
     let rest = [good(), vec![0; 11]].concat();
     assert_eq!(wire.produce("strict", rest.into(), 1).error_code, 0);
-    let segment = std::fs::metadata(home.partition_file("strict", ".log"));
+    let segment = std::fs::metadata(node_dir.partition_file("strict", ".log"));
     assert_eq!(segment.unwrap().len(), 2 * good().len() as u64);
     let unknown_acks = wire.produce("strict", good().into(), 7);
     let refused = ErrorCode::InvalidRequiredAcks.code();
@@ -153,8 +153,8 @@ fn bad_batches_are_refused_and_nothing_is_stored() {
 
 #[test]
 fn batches_with_random_bits_break_nothing() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("bits", 1, &[]);
     let mut prng = Prng::new(22);
@@ -181,14 +181,14 @@ fn batches_with_random_bits_break_nothing() {
     let good = wire.produce("bits", good().into(), 1);
     assert_eq!(good.error_code, 0, "the log still takes what is right");
     assert!(refused > 0, "no bit matters");
-    assert!(!home.log().contains("panicked"), "{}", home.log());
+    assert!(!node_dir.log().contains("panicked"), "{}", node_dir.log());
     println!("random bits: {refused} batches refused, {taken} taken");
 }
 
 #[test]
 fn decompression_is_bounded() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("bombs", 1, &[("max.message.bytes", "10000000")]);
     let zeros = vec![0_u8; 100 << 20];

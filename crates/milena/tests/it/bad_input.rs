@@ -12,7 +12,7 @@ use milena_protocol::{
     Writer,
 };
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
 
 /// How long to wait for a request that may legitimately block, such as a JoinGroup.
@@ -78,10 +78,10 @@ fn codec(api: ApiKey) -> &'static Codec {
 }
 
 /// Checks that an existing and a new connection both work, that nothing panicked, and that memory is bounded.
-fn still_well(home: &Home, node: &Node, bystander: &mut Wire) {
+fn still_well(node_dir: &NodeDir, node: &Node, bystander: &mut Wire) {
     assert!(bystander.is_served(), "the bystander is served");
     assert!(Wire::connect(&node.address).is_served(), "a newcomer is");
-    let log = home.log();
+    let log = node_dir.log();
     let panics: Vec<&str> = log.lines().filter(|l| l.contains("panicked")).collect();
     assert_eq!(panics, Vec::<&str>::new(), "{log}");
     let peak = node.peak_mib();
@@ -90,8 +90,8 @@ fn still_well(home: &Home, node: &Node, bystander: &mut Wire) {
 
 #[test]
 fn frames_that_are_none_close_their_connection() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut bystander = Wire::connect(&node.address);
     let mut cases = 0;
     for (address, _) in listeners(&node) {
@@ -132,14 +132,14 @@ fn frames_that_are_none_close_their_connection() {
         assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
         cases += 1;
     }
-    still_well(&home, &node, &mut bystander);
+    still_well(&node_dir, &node, &mut bystander);
     println!("bad frames: {cases} cases");
 }
 
 #[test]
 fn an_unknown_version_of_api_versions_gets_a_version_0_response() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut cases = 0;
     for (address, _) in listeners(&node) {
         for version in [6, 99, i16::MAX, -1] {
@@ -166,8 +166,8 @@ fn an_unknown_version_of_api_versions_gets_a_version_0_response() {
 
 #[test]
 fn bodies_cut_short_close_their_connection() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut bystander = Wire::connect(&node.address);
     let mut prng = Prng::new(18);
     let (mut cases, mut apis) = (0, 0);
@@ -194,7 +194,7 @@ fn bodies_cut_short_close_their_connection() {
             }
         }
     }
-    still_well(&home, &node, &mut bystander);
+    still_well(&node_dir, &node, &mut bystander);
     println!("cut bodies: {cases} cases over {apis} APIs of both listeners");
 }
 
@@ -207,8 +207,8 @@ const HUGE: [&[u8]; 3] = [
 
 #[test]
 fn announced_lengths_reserve_nothing() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut bystander = Wire::connect(&node.address);
     let mut prng = Prng::new(19);
     let (mut cases, mut responded, mut waiting) = (0, 0, 0);
@@ -231,14 +231,14 @@ fn announced_lengths_reserve_nothing() {
             }
         }
     }
-    still_well(&home, &node, &mut bystander);
+    still_well(&node_dir, &node, &mut bystander);
     println!("huge lengths: {cases} cases, {responded} answered, {waiting} waiting");
 }
 
 #[test]
 fn random_requests_break_nothing() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut bystander = Wire::connect(&node.address);
     let mut prng = Prng::new(20);
     let (mut cases, mut responded) = (0, 0);
@@ -257,14 +257,14 @@ fn random_requests_break_nothing() {
             cases += 1;
         }
     }
-    still_well(&home, &node, &mut bystander);
+    still_well(&node_dir, &node, &mut bystander);
     println!("random requests: {cases} cases, {responded} answered at once");
 }
 
 #[test]
 fn frames_beyond_the_limit_are_not_waited_for() {
-    let home = Home::new().with("socket.request.max.bytes", "1048576");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("socket.request.max.bytes", "1048576");
+    let node = node_dir.start();
     let mut bystander = Wire::connect(&node.address);
     let small = vec![0_u8; 64 * 1024];
     // Frames just above and far above the limit close the connection as soon as the length is read.
@@ -278,7 +278,7 @@ fn frames_beyond_the_limit_are_not_waited_for() {
         wire.send_raw(&1_048_576_i32.to_be_bytes());
         wire.send_raw(&small);
     }
-    still_well(&home, &node, &mut bystander);
+    still_well(&node_dir, &node, &mut bystander);
     drop(slow);
     // Many requests queued on one connection are all answered, in order.
     let mut eager = Wire::connect(&node.address);
@@ -291,6 +291,6 @@ fn frames_beyond_the_limit_are_not_waited_for() {
             "the answer {at}: {outcome:?}"
         );
     }
-    still_well(&home, &node, &mut bystander);
+    still_well(&node_dir, &node, &mut bystander);
     println!("limits: 3 oversized frames, 50 unfinished ones, 500 queued requests");
 }

@@ -10,31 +10,31 @@ use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
 use crate::console::request;
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::secure::secured;
 use crate::tools::tool;
 
 /// Formatted nodes 1 to `count`, of which the first are the static voters.
-pub fn homes(count: usize, voters: &[u16], properties: &[(&str, &str)]) -> Vec<Home> {
-    let home = |id: usize| {
+pub fn format_nodes(count: usize, voters: &[u16], properties: &[(&str, &str)]) -> Vec<NodeDir> {
+    let node_dir = |id: usize| {
         let roles = if id <= voters.len() {
             "broker,controller"
         } else {
             "broker"
         };
-        let home = cluster::home(id, roles, voters)
+        let node_dir = cluster::node_dir(id, roles, voters)
             .with("controller.quorum.voters", &static_voters(voters));
-        let home = properties
+        let node_dir = properties
             .iter()
-            .fold(home, |home, (key, value)| home.with(key, value));
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-        home
+            .fold(node_dir, |node_dir, (key, value)| node_dir.with(key, value));
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        node_dir
     };
-    (1..=count).map(home).collect()
+    (1..=count).map(node_dir).collect()
 }
 
-pub fn start(homes: &[Home]) -> Vec<Node> {
-    let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
+pub fn start(node_dirs: &[NodeDir]) -> Vec<Node> {
+    let starting: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     starting.into_iter().map(|node| node.wait_ready()).collect()
 }
 
@@ -98,11 +98,11 @@ fn throttles(node: &Node) -> String {
 #[test]
 fn a_new_broker_is_filled_and_decommissioned() {
     let [controller, console] = free_ports();
-    let mut homes = homes(3, &[controller], &[]);
-    homes[0]
+    let mut node_dirs = format_nodes(3, &[controller], &[]);
+    node_dirs[0]
         .properties
         .set("console.listener", format!("127.0.0.1:{console}"));
-    let mut nodes = start(&homes);
+    let mut nodes = start(&node_dirs);
     let (third, first) = (nodes.pop().unwrap(), &nodes[0]);
     let own = "leader.replication.throttled.replicas=0:1";
     run(
@@ -165,8 +165,8 @@ fn a_new_broker_is_filled_and_decommissioned() {
 
 #[test]
 fn a_killed_command_is_cancelled_with_a_dead_broker_and_other_moves_stay() {
-    let homes = homes(3, &free_ports::<1>(), &[]);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(3, &free_ports::<1>(), &[]);
+    let mut nodes = start(&node_dirs);
     let (third, second, first) = (nodes.pop().unwrap(), nodes.pop().unwrap(), &nodes[0]);
     run(
         first,
@@ -190,7 +190,7 @@ fn a_killed_command_is_cancelled_with_a_dead_broker_and_other_moves_stay() {
 
     // Another client's reassignment that cannot finish.
     second.pause();
-    let plan = homes[0].path().join("plan.json");
+    let plan = node_dirs[0].path().join("plan.json");
     let partitions =
         json!({"version": 1, "partitions": [{"topic": "theirs", "partition": 0, "replicas": [2]}]});
     std::fs::write(&plan, partitions.to_string()).unwrap();
@@ -225,8 +225,8 @@ fn a_killed_command_is_cancelled_with_a_dead_broker_and_other_moves_stay() {
 
 #[test]
 fn a_cancellation_stops_a_running_decommission_and_lifts_the_cordon() {
-    let homes = homes(2, &free_ports::<1>(), &[]);
-    let nodes = start(&homes);
+    let node_dirs = format_nodes(2, &free_ports::<1>(), &[]);
+    let nodes = start(&node_dirs);
     let first = &nodes[0];
     run(
         first,
@@ -253,18 +253,18 @@ fn a_cancellation_stops_a_running_decommission_and_lifts_the_cordon() {
 
 #[test]
 fn an_added_log_directory_is_filled() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     for topic in ["a", "b"] {
         run(&node, &format!("kafka-topics --create --topic {topic}"));
         fill(&node, topic, 3);
     }
     node.stop();
-    let second = home.path().join("second");
-    let dirs = format!("{},{}", home.data().display(), second.display());
-    let home = home.with("log.dirs", &dirs);
-    home.format(&Uuid([7; 16]).to_string());
-    let node = home.start();
+    let second = node_dir.path().join("second");
+    let dirs = format!("{},{}", node_dir.data().display(), second.display());
+    let node_dir = node_dir.with("log.dirs", &dirs);
+    node_dir.format(&Uuid([7; 16]).to_string());
+    let node = node_dir.start();
     let planned = || {
         query(&node, "balance")["log_dir_moves"]
             .as_array()
@@ -276,7 +276,7 @@ fn an_added_log_directory_is_filled() {
     assert!(second.join("a-0").exists() != second.join("b-0").exists());
     assert_eq!(planned(), 0);
 
-    let cordon = format!("cordoned.log.dirs={}", home.data().display());
+    let cordon = format!("cordoned.log.dirs={}", node_dir.data().display());
     run(
         &node,
         &format!(
@@ -290,14 +290,14 @@ fn an_added_log_directory_is_filled() {
 
 #[test]
 fn a_new_replica_is_created_in_the_planned_directory() {
-    let mut homes = homes(2, &free_ports::<1>(), &[]);
-    let (first, second) = (homes[0].data(), homes[0].path().join("second"));
-    homes[0].properties.set(
+    let mut node_dirs = format_nodes(2, &free_ports::<1>(), &[]);
+    let (first, second) = (node_dirs[0].data(), node_dirs[0].path().join("second"));
+    node_dirs[0].properties.set(
         "log.dirs",
         format!("{},{}", first.display(), second.display()),
     );
-    homes[0].format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-    let nodes = start(&homes);
+    node_dirs[0].format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+    let nodes = start(&node_dirs);
     let node = &nodes[0];
     // One directory gets the most bytes and the other the most replicas, so that the broker would choose the former.
     for (topic, assignment) in [("a", "1"), ("large", "1"), ("b", "1"), ("moved", "2")] {
@@ -317,8 +317,8 @@ fn a_new_replica_is_created_in_the_planned_directory() {
 
 #[test]
 fn a_resumed_decommission_replaces_a_dead_target() {
-    let homes = homes(4, &free_ports::<1>(), &[]);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(4, &free_ports::<1>(), &[]);
+    let mut nodes = start(&node_dirs);
     run(
         &nodes[0],
         "kafka-topics --create --topic t --replica-assignment 1:2",
@@ -357,8 +357,8 @@ fn a_resumed_decommission_replaces_a_dead_target() {
 
 #[test]
 fn a_decommission_that_is_refused_after_its_start_lifts_its_cordon() {
-    let homes = homes(3, &free_ports::<1>(), &[]);
-    let nodes = start(&homes);
+    let node_dirs = format_nodes(3, &free_ports::<1>(), &[]);
+    let nodes = start(&node_dirs);
     let first = &nodes[0];
     run(
         first,
@@ -366,7 +366,7 @@ fn a_decommission_that_is_refused_after_its_start_lifts_its_cordon() {
     );
     // Another client's reassignment keeps the command from ending before the obstacle appears.
     nodes[2].pause();
-    let plan = homes[0].path().join("plan.json");
+    let plan = node_dirs[0].path().join("plan.json");
     let partitions = json!({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2, 3]}]});
     std::fs::write(&plan, partitions.to_string()).unwrap();
     let reassign = format!(
@@ -397,8 +397,8 @@ fn the_automatic_mode_fills_a_new_broker_and_survives_the_loss_of_its_controller
         ("balancer.throttle.bytes.per.second", "1000000"),
         ("balancer.broker.lost.ms", "2000"),
     ];
-    let homes = homes(3, &free_ports::<3>(), &quick);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(3, &free_ports::<3>(), &quick);
+    let mut nodes = start(&node_dirs);
     run(
         &nodes[0],
         "kafka-topics --create --topic t --replica-assignment 1:2,1:2,1:2",
@@ -424,11 +424,11 @@ fn the_automatic_mode_fills_a_new_broker_and_survives_the_loss_of_its_controller
 
 #[test]
 fn the_automatic_mode_uses_the_inter_broker_credentials() {
-    let home = secured()
+    let node_dir = secured()
         .with("balancer.mode", "on-join")
         .with("balancer.settle.ms", "0");
-    let node = home.start();
-    let admin = home.path().join("secure/admin.properties");
+    let node = node_dir.start();
+    let admin = node_dir.path().join("secure/admin.properties");
     let configs = format!(
         "kafka-configs --command-config {} --entity-type brokers --entity-default",
         admin.display()
@@ -450,8 +450,8 @@ fn the_automatic_mode_uses_the_inter_broker_credentials() {
 #[test]
 fn a_running_broker_without_the_clients_listener_is_not_decommissioned() {
     let [controller, extra] = free_ports();
-    let mut homes = homes(2, &[controller], &[]);
-    let properties = &mut homes[0].properties;
+    let mut node_dirs = format_nodes(2, &[controller], &[]);
+    let properties = &mut node_dirs[0].properties;
     let listeners = format!(
         "{},EXTRA://127.0.0.1:{extra}",
         properties.get("listeners").unwrap()
@@ -461,7 +461,7 @@ fn a_running_broker_without_the_clients_listener_is_not_decommissioned() {
         "listener.security.protocol.map",
         "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTRA:PLAINTEXT",
     );
-    let nodes = start(&homes);
+    let nodes = start(&node_dirs);
     run(
         &nodes[0],
         "kafka-topics --create --topic t --replica-assignment 2",

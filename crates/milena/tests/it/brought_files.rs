@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::tools::tool;
 
 /// The file has the class names that 3.x uses by default, and an empty list of reporters.
@@ -10,10 +10,10 @@ use crate::tools::tool;
 fn properties_of_an_older_kafka_start_a_node() {
     let class = |name: &str| format!("org.apache.kafka.coordinator.group.assignor.{name}Assignor");
     let assignors = ["Range", "Uniform"].map(class).join(",");
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("metric.reporters", "")
         .with("group.consumer.assignors", &assignors);
-    let node = home.start();
+    let node = node_dir.start();
     let sent = ["--topic", "t", "--max-messages", "5"];
     let (status, _, stderr) = tool(&node, "kafka-verifiable-producer", &sent);
     assert_eq!(status, 0, "{stderr}");
@@ -32,15 +32,15 @@ fn properties_of_an_older_kafka_start_a_node() {
 #[test]
 fn only_the_operators_files_have_config_providers() {
     const CLASS: &str = "org.apache.kafka.common.config.provider.FileConfigProvider";
-    let home = Home::new();
-    let other = home.path().join("other.properties");
+    let node_dir = NodeDir::new();
+    let other = node_dir.path().join("other.properties");
     fs::write(&other, "days=3\nms=100000\nid=from-a-file").expect("it is written");
     let value = |key: &str| format!("${{file:{}:{key}}}", other.display());
-    let home = home
+    let node_dir = node_dir
         .with("config.providers", "file")
         .with("config.providers.file.class", CLASS)
         .with("log.retention.hours", &value("days"));
-    let node = home.start();
+    let node = node_dir.start();
     let broker = ["--entity-type", "brokers", "--entity-name", "1"];
     let describe = [&["--describe", "--all"], &broker[..]].concat();
     let (_, described, _) = tool(&node, "kafka-configs", &describe);
@@ -54,7 +54,7 @@ fn only_the_operators_files_have_config_providers() {
         "{stderr}"
     );
 
-    let client = home.path().join("client.properties");
+    let client = node_dir.path().join("client.properties");
     let text = format!(
         "config.providers=file\nconfig.providers.file.class={CLASS}\ndefault.api.timeout.ms={}\n",
         value("id")
@@ -71,9 +71,9 @@ fn only_the_operators_files_have_config_providers() {
 
 #[test]
 fn the_first_key_of_a_marked_file_counts() {
-    let home = Home::new();
-    let node = home.start();
-    let file = home.path().join("client.properties");
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
+    let file = node_dir.path().join("client.properties");
     let text = "\u{feff}default.api.timeout.ms=soon\n";
     let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [text.as_bytes(), &utf_16] {

@@ -12,13 +12,13 @@ use milena_protocol::describe_quorum_response::PartitionData as Described;
 use milena_protocol::{CreateTopicsRequest, DescribeQuorumRequest};
 use milena_testkit::free_ports;
 
-use crate::node::{Home, Node, TIMEOUT};
+use crate::node::{NodeDir, Node, TIMEOUT};
 use crate::wire::Wire;
 
 const NOT_CONTROLLER: i16 = 41;
 
 /// An unformatted node with this id and these roles. Each controller uses its entry in the given ports.
-pub fn home(id: usize, roles: &str, controllers: &[u16]) -> Home {
+pub fn node_dir(id: usize, roles: &str, controllers: &[u16]) -> NodeDir {
     let controller = controllers.get(id - 1).copied();
     let mut listeners = Vec::new();
     if roles.contains("broker") {
@@ -27,7 +27,7 @@ pub fn home(id: usize, roles: &str, controllers: &[u16]) -> Home {
     if let Some(port) = controller.filter(|_| roles.contains("controller")) {
         listeners.push(format!("CONTROLLER://127.0.0.1:{port}"));
     }
-    Home::unformatted()
+    NodeDir::unformatted()
         .with("process.roles", roles)
         .with("node.id", &id.to_string())
         .with("listeners", &listeners.join(","))
@@ -93,13 +93,13 @@ fn a_quorum_goes_on_without_its_active_controller() {
     let ports = free_ports::<3>();
     let voters = static_voters(&ports);
     let roles = ["controller", "controller", "broker,controller", "broker"];
-    let homes = roles.iter().enumerate().map(|(at, roles)| {
-        let home = home(at + 1, roles, &ports).with("controller.quorum.voters", &voters);
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-        home
+    let node_dirs = roles.iter().enumerate().map(|(at, roles)| {
+        let node_dir = node_dir(at + 1, roles, &ports).with("controller.quorum.voters", &voters);
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        node_dir
     });
-    let homes: Vec<Home> = homes.collect();
-    let started: Vec<_> = homes.iter().map(Home::spawn).collect();
+    let node_dirs: Vec<NodeDir> = node_dirs.collect();
+    let started: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     let started = started.into_iter().map(|node| Some(node.wait_ready()));
     let mut nodes: Vec<Option<Node>> = started.collect();
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
@@ -118,7 +118,7 @@ fn a_quorum_goes_on_without_its_active_controller() {
     let quorum = describe(&broker);
     assert_ne!(quorum.leader_id as usize, leader);
     // It returns as a follower, and the new leader transfers leadership when it stops.
-    nodes[leader - 1] = Some(homes[leader - 1].start());
+    nodes[leader - 1] = Some(node_dirs[leader - 1].start());
     let quorum = until("the lost one caught up", || all_caught_up(&broker, 4));
     let second = quorum.leader_id as usize;
     let epoch = quorum.leader_epoch;
@@ -143,8 +143,8 @@ fn quorum_tool(args: &[&str]) {
     assert!(output.status.success(), "{args:?}: {stderr}");
 }
 
-fn directory_id(home: &Home) -> String {
-    let text = std::fs::read_to_string(home.data().join("meta.properties")).expect("it is there");
+fn directory_id(node_dir: &NodeDir) -> String {
+    let text = std::fs::read_to_string(node_dir.data().join("meta.properties")).expect("it is there");
     let line = text.lines().find_map(|l| l.strip_prefix("directory.id="));
     line.expect("it has an id").to_owned()
 }
@@ -168,27 +168,27 @@ fn a_quorum_grows_and_loses_its_first_leader() {
     let servers = servers.join(",");
     let roles = ["broker,controller", "controller", "controller"];
     let cluster_id = Uuid([7; 16]).to_string();
-    let homes = roles.iter().enumerate().map(|(at, roles)| {
-        let home =
-            home(at + 1, roles, &ports).with("controller.quorum.bootstrap.servers", &servers);
-        let home = match at {
-            2 => home.with("controller.quorum.auto.join.enable", "true"),
-            _ => home,
+    let node_dirs = roles.iter().enumerate().map(|(at, roles)| {
+        let node_dir =
+            node_dir(at + 1, roles, &ports).with("controller.quorum.bootstrap.servers", &servers);
+        let node_dir = match at {
+            2 => node_dir.with("controller.quorum.auto.join.enable", "true"),
+            _ => node_dir,
         };
         let controllers = match at {
             0 => InitialControllers::Standalone,
             _ => InitialControllers::None,
         };
-        home.format_with(&cluster_id, controllers);
-        home
+        node_dir.format_with(&cluster_id, controllers);
+        node_dir
     });
-    let homes: Vec<Home> = homes.collect();
-    let first = homes[0].start();
+    let node_dirs: Vec<NodeDir> = node_dirs.collect();
+    let first = node_dirs[0].start();
     let broker = first.address.clone();
     wait_voters(&broker, &[1], 1);
-    let second = homes[1].start();
+    let second = node_dirs[1].start();
     wait_voters(&broker, &[1], 2);
-    let properties = homes[1].path().join("server.properties");
+    let properties = node_dirs[1].path().join("server.properties");
     let properties = properties.display().to_string();
     let by_broker = [
         "--bootstrap-server",
@@ -198,10 +198,10 @@ fn a_quorum_grows_and_loses_its_first_leader() {
     ];
     quorum_tool(&[&by_broker[..], &["add-controller"]].concat());
     wait_voters(&broker, &[1, 2], 2);
-    let third = homes[2].start();
+    let third = node_dirs[2].start();
     let quorum = wait_voters(&broker, &[1, 2, 3], 3);
     assert_eq!(quorum.leader_id, 1);
-    let directory = directory_id(&homes[0]);
+    let directory = directory_id(&node_dirs[0]);
     let remove = [
         "remove-controller",
         "--controller-id",

@@ -7,8 +7,8 @@ use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};
 
-use crate::cluster::{home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 use crate::transactional::{
     NEW, OLD, Producer, committed, ends, last_stable, offset_of_group, read,
 };
@@ -59,12 +59,12 @@ fn create(wire: &mut Wire, name: &str, brokers: &[i32]) {
 }
 
 /// One combined node and two brokers. Their group coordinators have one, two and three threads.
-fn three() -> Vec<Home> {
+fn three() -> Vec<NodeDir> {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let roles = ["broker,controller", "broker", "broker"];
-    let homes = roles.iter().enumerate().map(|(at, roles)| {
-        let home = home(at + 1, roles, &[ports[0], 0, 0])
+    let node_dirs = roles.iter().enumerate().map(|(at, roles)| {
+        let node_dir = node_dir(at + 1, roles, &[ports[0], 0, 0])
             .with("controller.quorum.voters", &voters)
             .with("broker.session.timeout.ms", "3000")
             .with("broker.heartbeat.interval.ms", "200")
@@ -73,16 +73,16 @@ fn three() -> Vec<Home> {
             .with("group.coordinator.threads", &(at + 1).to_string())
             .with("transaction.state.log.replication.factor", "3")
             .with("transaction.state.log.num.partitions", "6");
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-        home
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        node_dir
     });
-    homes.collect()
+    node_dirs.collect()
 }
 
 #[test]
 fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
-    let homes = three();
-    let started: Vec<_> = homes.iter().map(Home::spawn).collect();
+    let node_dirs = three();
+    let started: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     let nodes = started.into_iter().map(|node| node.wait_ready());
     let mut nodes: BTreeMap<i32, Node> = (1..).zip(nodes).collect();
     let mut wires: BTreeMap<i32, Wire> = nodes

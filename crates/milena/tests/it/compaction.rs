@@ -15,7 +15,7 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Compression, Limits, NewRecord, batches};
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::transactional::{NEW, Producer, state};
 use crate::wire::Wire;
 
@@ -31,8 +31,8 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 const ROUND_MS: i64 = 60_000;
 
 /// A node that checks for dirty logs continuously.
-fn home() -> Home {
-    Home::new().with("log.cleaner.backoff.ms", "20")
+fn node_dir() -> NodeDir {
+    NodeDir::new().with("log.cleaner.backoff.ms", "20")
 }
 
 fn alter(wire: &mut Wire, kind: i8, name: &str, key: &str, value: &str) {
@@ -126,14 +126,14 @@ fn is_clean(wire: &mut Wire, topic: &str, keys: usize, rounds: usize) -> bool {
 
 #[test]
 fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
-    let home = home();
-    let node = home.start();
+    let node_dir = node_dir();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     compacted(&mut wire, "kept", &[("min.cleanable.dirty.ratio", "0")]);
     for value in ["a", "b", "c", "d"] {
         round(&mut wire, "kept", 3, Some(value));
     }
-    home.within(EFFECT_WITHIN, "the first rounds go", || {
+    node_dir.within(EFFECT_WITHIN, "the first rounds go", || {
         is_clean(&mut wire, "kept", 3, 3)
     });
     let expected = |range: std::ops::Range<i64>, value: &str| {
@@ -144,17 +144,17 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     let found = read_all(&mut wire, "kept");
     // The last round is in the active segment. The previous round has the latest values in the older segments.
     assert_eq!(found, [expected(6..9, "c"), expected(9..12, "d")].concat());
-    let checkpoint = home.data().join("cleaner-offset-checkpoint");
-    home.within(EFFECT_WITHIN, "the checkpoint", || {
+    let checkpoint = node_dir.data().join("cleaner-offset-checkpoint");
+    node_dir.within(EFFECT_WITHIN, "the checkpoint", || {
         std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("kept 0 9\n"))
     });
     // The result survives a kill, and the next cleaning resumes from the checkpoint.
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(read_all(&mut wire, "kept"), found);
     round(&mut wire, "kept", 3, Some("e"));
-    home.within(EFFECT_WITHIN, "the next round goes", || {
+    node_dir.within(EFFECT_WITHIN, "the next round goes", || {
         is_clean(&mut wire, "kept", 3, 4)
     });
     let refused = wire.produce("kept", keyed(&[(None, Some("x"))], NOW), -1);
@@ -167,8 +167,8 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
 
 #[test]
 fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
-    let home = home();
-    let node = home.start();
+    let node_dir = node_dir();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     // Each of these topics is not cleaned for a different reason, except for one.
     compacted(&mut wire, "ratio", &[("min.cleanable.dirty.ratio", "1")]);
@@ -185,7 +185,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
             round(&mut wire, topic, 2, Some("v"));
         }
     }
-    home.within(EFFECT_WITHIN, "one is cleaned", || {
+    node_dir.within(EFFECT_WITHIN, "one is cleaned", || {
         is_clean(&mut wire, "other", 2, 2)
     });
     for topic in ["ratio", "young", "late"] {
@@ -198,7 +198,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
     ];
     for (topic, key, value) in changes {
         alter(&mut wire, TOPIC, topic, key, value);
-        home.within(EFFECT_WITHIN, key, || is_clean(&mut wire, topic, 2, 2));
+        node_dir.within(EFFECT_WITHIN, key, || is_clean(&mut wire, topic, 2, 2));
     }
     // Tombstones are removed immediately with zero retention, and kept with a retention of one day.
     alter(&mut wire, TOPIC, "other", "delete.retention.ms", "0");
@@ -217,7 +217,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
         dead
     };
     assert_eq!(tombstones("ratio"), 1);
-    home.within(EFFECT_WITHIN, "delete.retention.ms", || {
+    node_dir.within(EFFECT_WITHIN, "delete.retention.ms", || {
         tombstones("other") == 0
     });
     assert_eq!(tombstones("ratio"), 2);
@@ -226,13 +226,13 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
 
 #[test]
 fn the_keys_of_the_broker_rule_the_cleaner() {
-    let home = home()
+    let node_dir = node_dir()
         .with("log.cleaner.enable", "false")
         .with("log.cleaner.min.cleanable.ratio", "0")
         .with("log.cleaner.io.max.bytes.per.second", "1")
         .with("log.cleaner.dedupe.buffer.size", "1048577")
         .with("log.cleaner.io.buffer.load.factor", "0.0001");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     compacted(&mut wire, "ruled", &[]);
     for _ in 0..3 {
@@ -241,8 +241,8 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(read_all(&mut wire, "ruled").len(), 60, "nothing is cleaned");
     node.stop();
-    let home = home.with("log.cleaner.enable", "true");
-    let node = home.start();
+    let node_dir = node_dir.with("log.cleaner.enable", "true");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     // At one byte per second, the first buffer outlasts the test.
     std::thread::sleep(Duration::from_millis(200));
@@ -254,11 +254,11 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         "log.cleaner.io.max.bytes.per.second",
         "1000000000",
     );
-    home.within(EFFECT_WITHIN, "log.cleaner.io.max.bytes.per.second", || {
+    node_dir.within(EFFECT_WITHIN, "log.cleaner.io.max.bytes.per.second", || {
         is_clean(&mut wire, "ruled", 20, 2)
     });
     // 43,690 slots of 24 bytes at a load factor of 0.0001 hold four keys.
-    let has_logged = |keys: u64| home.log().contains(&format!(" keys={keys} "));
+    let has_logged = |keys: u64| node_dir.log().contains(&format!(" keys={keys} "));
     assert!(has_logged(4) && !has_logged(8));
     alter(
         &mut wire,
@@ -267,24 +267,24 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         "log.cleaner.dedupe.buffer.size",
         "2097154",
     );
-    home.within(EFFECT_WITHIN, "log.cleaner.dedupe.buffer.size", || {
+    node_dir.within(EFFECT_WITHIN, "log.cleaner.dedupe.buffer.size", || {
         round(&mut wire, "ruled", 20, Some("w"));
         has_logged(8)
     });
-    let before = home.log().len();
+    let before = node_dir.log().len();
     alter(&mut wire, BROKER, "", "log.cleaner.threads", "2");
-    home.within(EFFECT_WITHIN, "log.cleaner.threads", || {
+    node_dir.within(EFFECT_WITHIN, "log.cleaner.threads", || {
         round(&mut wire, "ruled", 20, Some("x"));
         // Two cleaner threads share the buffer.
-        home.log()[before..].contains(" keys=4 ")
+        node_dir.log()[before..].contains(" keys=4 ")
     });
     println!("compaction: 6 broker keys");
 }
 
 #[test]
 fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
-    let home = home().with("log.cleaner.threads", "3");
-    let node = home.start();
+    let node_dir = node_dir().with("log.cleaner.threads", "3");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topics = ["a", "b", "c", "d", "e"];
     for topic in topics {
@@ -296,10 +296,10 @@ fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
         }
     }
     for topic in topics {
-        home.within(EFFECT_WITHIN, topic, || is_clean(&mut wire, topic, 20, 5));
+        node_dir.within(EFFECT_WITHIN, topic, || is_clean(&mut wire, topic, 20, 5));
     }
     node.stop();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for topic in topics {
         // The last closed segment and the active one.
@@ -313,11 +313,11 @@ fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
 #[test]
 fn broker_defaults_apply_to_topics_without_overrides() {
     let never = i64::MAX.to_string();
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("log.cleaner.backoff.ms", "3600000")
         .with("log.cleaner.min.cleanable.ratio", "0")
         .with("log.cleaner.min.compaction.lag.ms", &never);
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     compacted(&mut wire, "plain", &[]);
     for _ in 0..4 {
@@ -329,13 +329,13 @@ fn broker_defaults_apply_to_topics_without_overrides() {
     for _ in 0..4 {
         round(&mut wire, "old", 2, Some("v"));
     }
-    home.within(EFFECT_WITHIN, "log.cleaner.backoff.ms", || {
+    node_dir.within(EFFECT_WITHIN, "log.cleaner.backoff.ms", || {
         is_clean(&mut wire, "old", 2, 3)
     });
     assert_eq!(read_all(&mut wire, "plain").len(), 8);
     let key = "log.cleaner.min.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "0");
-    home.within(EFFECT_WITHIN, key, || is_clean(&mut wire, "plain", 2, 3));
+    node_dir.within(EFFECT_WITHIN, key, || is_clean(&mut wire, "plain", 2, 3));
     // No log reaches the dirty ratio, but then the maximum compaction lag is exceeded.
     alter(
         &mut wire,
@@ -349,7 +349,7 @@ fn broker_defaults_apply_to_topics_without_overrides() {
     let before = read_all(&mut wire, "plain").len();
     let key = "log.cleaner.max.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "1000");
-    home.within(EFFECT_WITHIN, key, || {
+    node_dir.within(EFFECT_WITHIN, key, || {
         read_all(&mut wire, "plain").len() < before
     });
     let tombstones = |wire: &mut Wire| {
@@ -366,7 +366,7 @@ fn broker_defaults_apply_to_topics_without_overrides() {
     );
     round(&mut wire, "plain", 2, None);
     round(&mut wire, "plain", 1, None);
-    home.within(EFFECT_WITHIN, "log.cleaner.delete.retention.ms", || {
+    node_dir.within(EFFECT_WITHIN, "log.cleaner.delete.retention.ms", || {
         round(&mut wire, "plain", 1, Some("y"));
         tombstones(&mut wire) == 0
     });
@@ -374,8 +374,8 @@ fn broker_defaults_apply_to_topics_without_overrides() {
 }
 
 /// The number of steps in the last cleaning.
-fn steps(home: &Home) -> u32 {
-    let log = home.log();
+fn steps(node_dir: &NodeDir) -> u32 {
+    let log = node_dir.log();
     let (_, after) = log.rsplit_once(" steps=").expect("something was cleaned");
     let (steps, _) = after.split_once(' ').expect("more follows");
     steps.parse().expect("a number")
@@ -383,32 +383,32 @@ fn steps(home: &Home) -> u32 {
 
 #[test]
 fn a_small_buffer_takes_more_steps() {
-    let home = home().with("log.cleaner.io.buffer.size", "1048576");
-    let node = home.start();
+    let node_dir = node_dir().with("log.cleaner.io.buffer.size", "1048576");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     compacted(&mut wire, "read", &[("min.cleanable.dirty.ratio", "0")]);
     for _ in 0..3 {
         round(&mut wire, "read", 2, Some("v"));
     }
-    home.within(EFFECT_WITHIN, "it is cleaned", || {
+    node_dir.within(EFFECT_WITHIN, "it is cleaned", || {
         is_clean(&mut wire, "read", 2, 2)
     });
-    let few = steps(&home);
+    let few = steps(&node_dir);
     // A one-byte buffer holds one batch at a time.
     alter(&mut wire, BROKER, "", "log.cleaner.io.buffer.size", "2");
     for _ in 0..4 {
         wire.produce("read", keyed(&[(Some("0"), Some("w"))], NOW), -1);
     }
     round(&mut wire, "read", 2, Some("w"));
-    home.within(EFFECT_WITHIN, "log.cleaner.io.buffer.size", || {
-        steps(&home) > few
+    node_dir.within(EFFECT_WITHIN, "log.cleaner.io.buffer.size", || {
+        steps(&node_dir) > few
     });
 }
 
 #[test]
 fn compact_and_delete_do_both() {
-    let home = home().with("log.retention.check.interval.ms", "20");
-    let node = home.start();
+    let node_dir = node_dir().with("log.retention.check.interval.ms", "20");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let both = [
         ("cleanup.policy", "compact,delete"),
@@ -419,13 +419,13 @@ fn compact_and_delete_do_both() {
     for value in ["a", "b", "c"] {
         round(&mut wire, "both", 3, Some(value));
     }
-    home.within(EFFECT_WITHIN, "it is compacted", || {
+    node_dir.within(EFFECT_WITHIN, "it is compacted", || {
         is_clean(&mut wire, "both", 3, 2)
     });
     assert_eq!(read_all(&mut wire, "both").len(), 6);
     // The records are years old.
     alter(&mut wire, TOPIC, "both", "retention.ms", "60000");
-    home.within(EFFECT_WITHIN, "it is deleted", || {
+    node_dir.within(EFFECT_WITHIN, "it is deleted", || {
         log_start(&mut wire, "both") == wire.log_end("both")
     });
     // A topic can switch between the cleanup policies.
@@ -437,7 +437,7 @@ fn compact_and_delete_do_both() {
     assert_eq!(read_all(&mut wire, "both").len(), 9);
     alter(&mut wire, TOPIC, "both", "cleanup.policy", "compact");
     let end = wire.log_end("both");
-    home.within(EFFECT_WITHIN, "it is compacted again", || {
+    node_dir.within(EFFECT_WITHIN, "it is compacted again", || {
         let found = read_all(&mut wire, "both");
         found.len() == 6 && found[0].0 == end - 6
     });
@@ -488,8 +488,8 @@ fn committed(wire: &mut Wire) -> i64 {
 }
 
 /// The total size of a topic's segments.
-fn bytes_of(home: &Home, topic: &str) -> u64 {
-    let dirs = std::fs::read_dir(home.data()).expect("the data directory");
+fn bytes_of(node_dir: &NodeDir, topic: &str) -> u64 {
+    let dirs = std::fs::read_dir(node_dir.data()).expect("the data directory");
     let partitions = dirs.filter_map(Result::ok).filter(|dir| {
         let name = dir.file_name();
         let name = name.to_string_lossy();
@@ -519,46 +519,46 @@ fn with_coordinator(node: &Node) -> Wire {
 #[test]
 fn the_offsets_of_groups_stay_small() {
     const COMMITS: i64 = 900;
-    let home = home()
+    let node_dir = node_dir()
         .with("offsets.topic.segment.bytes", &SEGMENT_BYTES.to_string())
         .with("log.segment.delete.delay.ms", "100");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = with_coordinator(&node);
-    home.within(EFFECT_WITHIN, "the first commit", || {
+    node_dir.within(EFFECT_WITHIN, "the first commit", || {
         commit(&mut wire, 0) == 0
     });
     let mut most = 0;
     for offset in 1..=COMMITS {
         assert_eq!(commit(&mut wire, offset), 0);
-        most = most.max(bytes_of(&home, OFFSETS));
+        most = most.max(bytes_of(&node_dir, OFFSETS));
     }
     // Only the active segment and one earlier commit remain.
-    home.within(EFFECT_WITHIN, "it becomes small", || {
-        bytes_of(&home, OFFSETS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
+    node_dir.within(EFFECT_WITHIN, "it becomes small", || {
+        bytes_of(&node_dir, OFFSETS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });
     assert_eq!(committed(&mut wire), COMMITS);
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    home.within(EFFECT_WITHIN, "it is loaded", || {
+    node_dir.within(EFFECT_WITHIN, "it is loaded", || {
         committed(&mut wire) == COMMITS
     });
     println!(
         "compaction: {COMMITS} commits, at most {most} bytes of offsets, {} in the end",
-        bytes_of(&home, OFFSETS)
+        bytes_of(&node_dir, OFFSETS)
     );
 }
 
 #[test]
 fn the_states_of_transactions_stay_small() {
     const COUNT: i16 = 300;
-    let home = home()
+    let node_dir = node_dir()
         .with(
             "transaction.state.log.segment.bytes",
             &SEGMENT_BYTES.to_string(),
         )
         .with("log.segment.delete.delay.ms", "100");
-    let node = home.start();
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     // The name is the key of each of its records.
     let name: &str = "n".repeat(METADATA_BYTES).leak();
@@ -567,13 +567,13 @@ fn the_states_of_transactions_stay_small() {
     for _ in 0..COUNT {
         producer.sent("t", "v");
         assert_eq!(producer.end(true), 0);
-        most = most.max(bytes_of(&home, TRANSACTIONS));
+        most = most.max(bytes_of(&node_dir, TRANSACTIONS));
     }
-    home.within(EFFECT_WITHIN, "it becomes small", || {
-        bytes_of(&home, TRANSACTIONS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
+    node_dir.within(EFFECT_WITHIN, "it becomes small", || {
+        bytes_of(&node_dir, TRANSACTIONS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     let mut next = Producer::start(&node, name, NEW, 60_000);
     assert_eq!((next.id, next.epoch), (producer.id, producer.epoch + 1));
     next.sent("t", "v");
@@ -581,16 +581,16 @@ fn the_states_of_transactions_stay_small() {
     assert_eq!(next.end(true), 0);
     println!(
         "compaction: {COUNT} transactions, at most {most} bytes of their states, {} in the end",
-        bytes_of(&home, TRANSACTIONS)
+        bytes_of(&node_dir, TRANSACTIONS)
     );
 }
 
 #[test]
 fn zero_cleaner_threads_disable_compaction() {
-    let home = home()
+    let node_dir = node_dir()
         .with("log.cleaner.threads", "0")
         .with("log.cleaner.min.cleanable.ratio", "0");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     compacted(&mut wire, "kept", &[]);
     for _ in 0..3 {

@@ -12,7 +12,7 @@ use milena_protocol::{
 };
 use milena_records::{BatchHeader, Codec, Compression, TimestampType};
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::{Wire, batch};
 
 const TOPIC: i8 = 2;
@@ -69,8 +69,8 @@ fn header_at(wire: &mut Wire, topic: &str, offset: i64) -> BatchHeader {
 
 #[test]
 fn changed_configs_rule_the_next_produce() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("ruled", 1, &[]);
     let records = batch(&[&[b'v'; 3000]], NOW, Codec::NONE);
@@ -81,7 +81,7 @@ fn changed_configs_rule_the_next_produce() {
         0
     );
     let too_large = ErrorCode::MessageTooLarge.code();
-    home.within(EFFECT_WITHIN, "max.message.bytes", || {
+    node_dir.within(EFFECT_WITHIN, "max.message.bytes", || {
         wire.produce("ruled", records.clone(), -1).error_code == too_large
     });
     assert_eq!(
@@ -89,7 +89,7 @@ fn changed_configs_rule_the_next_produce() {
         (Some("2000".into()), 1)
     );
     assert_eq!(alter(&mut wire, "ruled", "max.message.bytes", None), 0);
-    home.within(EFFECT_WITHIN, "its default", || {
+    node_dir.within(EFFECT_WITHIN, "its default", || {
         wire.produce("ruled", records.clone(), -1).error_code == 0
     });
     assert_eq!(described(&mut wire, "ruled", "max.message.bytes").1, 5);
@@ -103,7 +103,7 @@ fn changed_configs_rule_the_next_produce() {
         ("uncompressed", Compression::None),
     ] {
         assert_eq!(alter(&mut wire, "ruled", "compression.type", Some(name)), 0);
-        home.within(EFFECT_WITHIN, name, || {
+        node_dir.within(EFFECT_WITHIN, name, || {
             let response = wire.produce("ruled", records.clone(), -1);
             assert_eq!(response.error_code, 0);
             header_at(&mut wire, "ruled", response.base_offset).compression() == Ok(codec)
@@ -116,7 +116,7 @@ fn changed_configs_rule_the_next_produce() {
         alter(&mut wire, "ruled", "message.timestamp.type", stamped),
         0
     );
-    home.within(EFFECT_WITHIN, "message.timestamp.type", || {
+    node_dir.within(EFFECT_WITHIN, "message.timestamp.type", || {
         let response = wire.produce("ruled", records.clone(), -1);
         let header = header_at(&mut wire, "ruled", response.base_offset);
         let by_log = header.timestamp_type() == TimestampType::LogAppendTime;
@@ -132,8 +132,8 @@ fn changed_configs_rule_the_next_produce() {
 
 #[test]
 fn retention_deletes_what_is_too_old() {
-    let home = Home::new().with("log.retention.check.interval.ms", "100");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("log.retention.check.interval.ms", "100");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("old", 1, &[("retention.ms", "-1")]);
     for _ in 0..3 {
@@ -142,7 +142,7 @@ fn retention_deletes_what_is_too_old() {
     }
     assert_eq!(wire.list_offset("old", 0, -2).2, 0);
     assert_eq!(alter(&mut wire, "old", "retention.ms", Some("1000")), 0);
-    home.within(EFFECT_WITHIN, "retention.ms", || {
+    node_dir.within(EFFECT_WITHIN, "retention.ms", || {
         wire.list_offset("old", 0, -2).2 == 3
     });
     assert_eq!(wire.log_end("old"), 3);
@@ -153,8 +153,8 @@ fn retention_deletes_what_is_too_old() {
 
 #[test]
 fn min_insync_replicas_is_capped_at_the_replication_factor() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("alone", 1, &[("min.insync.replicas", "3")]);
     let records = batch(&[b"kept"], NOW, Codec::NONE);
@@ -166,8 +166,8 @@ fn min_insync_replicas_is_capped_at_the_replication_factor() {
 
 #[test]
 fn bad_configs_are_refused() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("strict", 1, &[]);
     let invalid = ErrorCode::InvalidConfig.code();
@@ -230,8 +230,8 @@ fn a_key_of_remote_storage_cannot_be_changed_dynamically() {
     let [port] = milena_testkit::free_ports();
     let controller = format!("127.0.0.1:{port}");
     let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{controller}");
-    let home = Home::new().with("listeners", &listeners);
-    let node = home.start();
+    let node_dir = NodeDir::new().with("listeners", &listeners);
+    let node = node_dir.start();
     for address in [&node.address, &controller] {
         for key in [
             "rsm.config.encryption.enabled",
@@ -249,8 +249,8 @@ fn a_key_of_remote_storage_cannot_be_changed_dynamically() {
 
 #[test]
 fn a_key_is_set_once_and_to_a_value() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("c", 1, &[("retention.ms", "777")]);
     let invalid = ErrorCode::InvalidRequest.code();

@@ -10,14 +10,14 @@ use milena_protocol::ApiVersionsRequest;
 use milena_testkit::free_ports;
 
 use crate::cluster::{self, static_voters, until};
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::tools::tool;
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
 
 const BROWSER: &str = "192.0.2.7";
 
-fn with_console(home: Home, port: u16) -> Home {
-    home.with("console.listener", &format!("127.0.0.1:{port}"))
+fn with_console(node_dir: NodeDir, port: u16) -> NodeDir {
+    node_dir.with("console.listener", &format!("127.0.0.1:{port}"))
         .with("console.proxies", "127.0.0.1")
 }
 
@@ -38,7 +38,7 @@ pub fn request(port: u16, line: &str, cookie: &str, body: &str) -> String {
 #[test]
 fn only_a_wrong_password_is_logged_and_with_the_browsers_address() {
     let [port] = free_ports();
-    let home = with_console(Home::new(), port)
+    let node_dir = with_console(NodeDir::new(), port)
         .with(
             "listeners",
             "PLAINTEXT://127.0.0.1:0,USERS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -55,7 +55,7 @@ fn only_a_wrong_password_is_logged_and_with_the_browsers_address() {
             "listener.name.users.plain.sasl.jaas.config",
             "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=plain-pw;",
         );
-    let node = home.start();
+    let node = node_dir.start();
     let user = ["--entity-type", "users", "--entity-name", "bob"];
     let add = ["--add-config", "SCRAM-SHA-256=[password=scram-pw]"];
     let (status, _, errors) = tool(
@@ -77,37 +77,37 @@ fn only_a_wrong_password_is_logged_and_with_the_browsers_address() {
         request(port, "POST /login", "", &form).starts_with("HTTP/1.0 303 ")
     };
     assert!(log_in("plain-pw") && log_in("scram-pw"));
-    assert!(!home.log().contains("login refused"), "{}", home.log());
+    assert!(!node_dir.log().contains("login refused"), "{}", node_dir.log());
     assert!(!log_in("wrong"));
-    home.wait_for_log("login refused");
+    node_dir.wait_for_log("login refused");
     assert!(
-        home.log().contains(&format!("peer={BROWSER}")),
+        node_dir.log().contains(&format!("peer={BROWSER}")),
         "{}",
-        home.log()
+        node_dir.log()
     );
 }
 
 #[test]
 fn another_broker_applies_host_acls_to_the_browser() {
     let [controller, port] = free_ports();
-    let homes = [(1, "broker,controller"), (2, "broker")].map(|(id, roles)| {
-        let home = cluster::home(id, roles, &[controller])
+    let node_dirs = [(1, "broker,controller"), (2, "broker")].map(|(id, roles)| {
+        let node_dir = cluster::node_dir(id, roles, &[controller])
             .with("controller.quorum.voters", &static_voters(&[controller]))
             .with(
                 "authorizer.class.name",
                 "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             )
             .with("allow.everyone.if.no.acl.found", "true");
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
         if id == 1 {
-            with_console(home, port).with("console.token", "sesame")
+            with_console(node_dir, port).with("console.token", "sesame")
         } else {
-            home
+            node_dir
         }
     });
-    let [_first, second] = homes
+    let [_first, second] = node_dirs
         .each_ref()
-        .map(Home::spawn)
+        .map(NodeDir::spawn)
         .map(|node| node.wait_ready());
     let run = |name: &str, flags: &str| {
         let (status, _, errors) = tool(&second, name, &flags.split(' ').collect::<Vec<_>>());
@@ -135,15 +135,15 @@ fn another_broker_applies_host_acls_to_the_browser() {
     );
     // Only the leader checks READ, and it has no console.
     until("the leader logs the denial", || {
-        let is_denied = !sees_record() && homes[1].log().contains(BROWSER);
+        let is_denied = !sees_record() && node_dirs[1].log().contains(BROWSER);
         is_denied.then_some(())
     });
 }
 
 #[test]
 fn an_address_that_no_broker_signed_closes_the_connection() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let client = ForwardedClient {
         address: BROWSER.parse().expect("an address"),
         user: "ANONYMOUS".into(),
@@ -158,5 +158,5 @@ fn an_address_that_no_broker_signed_closes_the_connection() {
         wire.send(&request, 4);
         assert_eq!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     }
-    home.wait_for_log("not signed by a registered broker");
+    node_dir.wait_for_log("not signed by a registered broker");
 }

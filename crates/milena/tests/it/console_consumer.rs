@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_testkit::Process;
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -26,8 +26,8 @@ fn consumer(node: &Node, args: &[&str]) -> Command {
 
 #[test]
 fn a_topic_partition_or_offset_that_is_not_there_is_named() {
-    let home = Home::new().with("auto.create.topics.enable", "false");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("auto.create.topics.enable", "false");
+    let node = node_dir.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
     let lines: [(&[&str], &str); 5] = [
         (&["--topic", "nope"], "There is no topic nope; trying again"),
@@ -56,8 +56,8 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
 /// As in `kafka-console-consumer … | head -1`, where no further record arrives to trigger a write error.
 #[test]
 fn a_consumer_ends_when_its_reader_has_gone() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let sent = ["--topic", "t", "--max-messages", "10"];
     tool(&node, "kafka-verifiable-producer", &sent);
     let mut child = consumer(&node, &["--topic", "t", "--from-beginning"])

@@ -14,7 +14,7 @@ use milena_protocol::{
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, JoinGroupRequest, Str,
 };
 
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::wire::Wire;
 
 const GROUP: &str = "g";
@@ -107,8 +107,8 @@ impl Group {
     }
 }
 
-fn home() -> Home {
-    Home::new()
+fn node_dir() -> NodeDir {
+    NodeDir::new()
         .with("group.consumer.min.session.timeout.ms", "500")
         .with("group.consumer.session.timeout.ms", "1500")
         .with("group.consumer.min.heartbeat.interval.ms", "50")
@@ -140,7 +140,7 @@ fn coordinator_serves(wire: &mut Wire) {
 
 #[test]
 fn partitions_have_one_reader_and_move_when_it_dies() {
-    let node = home().start();
+    let node = node_dir().start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 3, &[]);
     let topic = ("t", wire.topic_id("t"));
@@ -169,8 +169,8 @@ fn partitions_have_one_reader_and_move_when_it_dies() {
 
 /// The error code for a classic member that joins a group with a KIP-848 member.
 fn classic_join_under(policy: &str) -> i16 {
-    let home = home().with("group.consumer.migration.policy", policy);
-    let node = home.start();
+    let node_dir = node_dir().with("group.consumer.migration.policy", policy);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     coordinator_serves(&mut wire);
@@ -200,12 +200,12 @@ fn the_migration_policy_decides_whether_protocols_mix() {
 
 #[test]
 fn keys_bound_classic_groups() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("group.min.session.timeout.ms", "2000")
         .with("group.max.session.timeout.ms", "4000")
         .with("group.max.size", "1")
         .with("group.initial.rebalance.delay.ms", "0");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     coordinator_serves(&mut wire);
     let mut join = |session_timeout_ms| {
@@ -239,12 +239,12 @@ fn join(wire: &mut Wire, member: &str, assignor: Option<&str>) -> ConsumerGroupH
 
 #[test]
 fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
-    let home = home()
+    let node_dir = node_dir()
         .with("group.consumer.max.size", "1")
         .with("group.consumer.max.heartbeat.interval.ms", "400")
         .with("group.consumer.max.session.timeout.ms", "2000")
         .with("group.consumer.assignors", "range");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     coordinator_serves(&mut wire);
@@ -297,8 +297,8 @@ fn keys_bound_groups_and_a_group_has_keys_of_its_own() {
 
 #[test]
 fn the_consumer_protocol_may_be_left_out() {
-    let home = Home::new().with("group.coordinator.rebalance.protocols", "classic");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("group.coordinator.rebalance.protocols", "classic");
+    let node = node_dir.start();
     let refused = join(&mut Wire::connect(&node.address), "a", None);
     assert_eq!(refused.error_code, ErrorCode::UnsupportedVersion.code());
 }

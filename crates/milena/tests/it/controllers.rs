@@ -16,32 +16,32 @@ use milena_protocol::{
     UpdateFeaturesRequest,
 };
 
-use crate::cluster::{all_caught_up, describe, home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{all_caught_up, describe, node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 use crate::wire::Wire;
 
 /// The number of alternating kills and pauses of the active controller.
 const ROUNDS: usize = 6;
 
 /// Three controllers, then brokers.
-fn homes(brokers: usize) -> Vec<Home> {
+fn format_nodes(brokers: usize) -> Vec<NodeDir> {
     let ports = milena_testkit::free_ports::<3>();
     let voters = static_voters(&ports);
     let cluster = Uuid([7; 16]).to_string();
-    let homes = (1..=3 + brokers).map(|id| {
+    let node_dirs = (1..=3 + brokers).map(|id| {
         let roles = if id <= 3 { "controller" } else { "broker" };
-        let home = home(id, roles, &ports)
+        let node_dir = node_dir(id, roles, &ports)
             .with("controller.quorum.voters", &voters)
             .with("controller.quorum.fetch.timeout.ms", "500")
             .with("controller.quorum.election.timeout.ms", "300");
-        home.format_with(&cluster, InitialControllers::Unspecified);
-        home
+        node_dir.format_with(&cluster, InitialControllers::Unspecified);
+        node_dir
     });
-    homes.collect()
+    node_dirs.collect()
 }
 
-fn start(homes: &[Home]) -> Vec<Option<Node>> {
-    let started: Vec<_> = homes.iter().map(Home::spawn).collect();
+fn start(node_dirs: &[NodeDir]) -> Vec<Option<Node>> {
+    let started: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     let started = started.into_iter().map(|node| Some(node.wait_ready()));
     started.collect()
 }
@@ -91,8 +91,8 @@ fn topics(address: &str) -> BTreeSet<String> {
 
 #[test]
 fn metadata_outlives_its_controllers() {
-    let homes = homes(1);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(1);
+    let mut nodes = start(&node_dirs);
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
     let stop = Arc::new(AtomicBool::new(false));
     let creating = thread::spawn({
@@ -118,7 +118,7 @@ fn metadata_outlives_its_controllers() {
         });
         slowest = slowest.max(begun.elapsed());
         nodes[leader - 1] = Some(match paused {
-            None => homes[leader - 1].start(),
+            None => node_dirs[leader - 1].start(),
             Some(node) => {
                 node.resume();
                 node
@@ -172,8 +172,8 @@ fn unregister_controller(wire: &mut Wire, controller_id: i32) -> ErrorCode {
 
 #[test]
 fn what_several_nodes_refuse() {
-    let homes = homes(2);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(2);
+    let mut nodes = start(&node_dirs);
     let broker = nodes[3].as_ref().expect("it runs").address.clone();
     let mut wire = Wire::connect(&broker);
     let response = wire.call(&request("wide", 3), 7);
@@ -234,7 +234,7 @@ fn strangers_are_refused_by_name() {
     let ports = milena_testkit::free_ports::<3>();
     let servers = format!("127.0.0.1:{}", ports[0]);
     let member = |id: usize, roles: &str| {
-        home(id, roles, &ports)
+        node_dir(id, roles, &ports)
             .with("controller.quorum.bootstrap.servers", &servers)
             .with("initial.broker.registration.timeout.ms", "2000")
     };

@@ -8,7 +8,7 @@ use milena_records::Codec;
 use milena_testkit::free_ports;
 
 use crate::cluster::{self, until};
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
@@ -24,13 +24,13 @@ pub struct Finding {
 
 impl Finding {
     /// Runs the commands in the remedy, in a node's directory.
-    pub fn apply(&self, home: &Home) {
+    pub fn apply(&self, node_dir: &NodeDir) {
         let commands: Vec<&str> = self.remedy.split('`').skip(1).step_by(2).collect();
         assert!(!commands.is_empty(), "{self:?}");
         for command in commands {
             let output = Command::new("sh")
                 .args(["-c", command])
-                .current_dir(home.path())
+                .current_dir(node_dir.path())
                 .output()
                 .unwrap();
             assert!(output.status.success(), "{command}: {output:?}");
@@ -103,41 +103,41 @@ fn run(node: &Node, name: &str, args: &str) {
     assert_eq!(status, 0, "{output}{errors}");
 }
 
-pub fn single_node() -> Home {
-    Home::new().with("share.coordinator.state.topic.replication.factor", "1")
+pub fn single_node() -> NodeDir {
+    NodeDir::new().with("share.coordinator.state.topic.replication.factor", "1")
 }
 
 /// Test nodes default to one replica for internal topics, which the doctor reports in a cluster.
-fn replicated(home: Home) -> Home {
-    home.with("offsets.topic.replication.factor", "3")
+fn replicated(node_dir: NodeDir) -> NodeDir {
+    node_dir.with("offsets.topic.replication.factor", "3")
         .with("transaction.state.log.replication.factor", "3")
 }
 
-fn properties_file(home: &Home) -> String {
-    home.path().join("server.properties").display().to_string()
+fn properties_file(node_dir: &NodeDir) -> String {
+    node_dir.path().join("server.properties").display().to_string()
 }
 
 #[test]
 fn a_wrong_address_and_an_excessive_replication_factor_are_found() {
     let [port, controller] = free_ports();
     let server = format!("127.0.0.1:{port}");
-    let home = single_node()
+    let node_dir = single_node()
         .with(
             "listeners",
             &format!("PLAINTEXT://{server},CONTROLLER://127.0.0.1:{controller}"),
         )
         .with("advertised.listeners", "PLAINTEXT://127.0.0.2:1");
-    let node = home.start();
+    let node = node_dir.start();
     expect(
         &server,
         &["problem Broker 1 advertises 127.0.0.2:1, which is unreachable"],
     );
     node.stop();
 
-    let home = home
+    let node_dir = node_dir
         .with("advertised.listeners", &format!("PLAINTEXT://{server}"))
         .with("default.replication.factor", "2");
-    let node = home.start();
+    let node = node_dir.start();
     let found = expect(
         &server,
         &["problem A replication factor exceeds the number of brokers (1)"],
@@ -145,8 +145,8 @@ fn a_wrong_address_and_an_excessive_replication_factor_are_found() {
     assert!(found[0].remedy.contains("default.replication.factor=1"));
     node.stop();
 
-    let home = home.with("default.replication.factor", "1");
-    let node = home.start();
+    let node_dir = node_dir.with("default.replication.factor", "1");
+    let node = node_dir.start();
     // Brokers cap min.insync.replicas at the replication factor.
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[("min.insync.replicas", "2")]);
@@ -156,40 +156,40 @@ fn a_wrong_address_and_an_excessive_replication_factor_are_found() {
         0
     );
     expect(&server, &[]);
-    assert!(doctor(&[&properties_file(&home)]).0.is_empty());
+    assert!(doctor(&[&properties_file(&node_dir)]).0.is_empty());
     assert!(!is_safe_to_stop(&server, "1"));
 }
 
 #[test]
 fn an_unformatted_log_directory_is_found_in_the_file() {
-    let home = single_node();
+    let node_dir = single_node();
     let dirs = format!(
         "{},{}",
-        home.data().display(),
-        home.path().join("second").display()
+        node_dir.data().display(),
+        node_dir.path().join("second").display()
     );
-    let home = home.with("log.dirs", &dirs);
-    let node = home.start();
+    let node_dir = node_dir.with("log.dirs", &dirs);
+    let node = node_dir.start();
     for topic in ["a", "b"] {
         Wire::connect(&node.address).create_topic(topic, 2, &[]);
     }
     node.stop();
-    std::fs::remove_dir_all(home.path().join("second")).unwrap();
-    let (findings, status) = doctor(&[&properties_file(&home)]);
+    std::fs::remove_dir_all(node_dir.path().join("second")).unwrap();
+    let (findings, status) = doctor(&[&properties_file(&node_dir)]);
     assert_eq!((findings.len(), status), (1, 1), "{findings:?}");
     assert!(findings[0].text.contains("second is not formatted"));
-    findings[0].apply(&home);
-    assert!(doctor(&[&properties_file(&home)]).0.is_empty());
-    home.start().stop();
+    findings[0].apply(&node_dir);
+    assert!(doctor(&[&properties_file(&node_dir)]).0.is_empty());
+    node_dir.start().stop();
 }
 
 #[test]
 fn cordons_throttles_and_overridden_properties_are_found() {
-    let home = single_node().with("log.retention.ms", "86400000");
-    let home = home
+    let node_dir = single_node().with("log.retention.ms", "86400000");
+    let node_dir = node_dir
         .with("log.roll.hours", "1")
         .with("min.insync.replicas", "1");
-    let node = home.start();
+    let node = node_dir.start();
     for (config, expected) in [
         (
             "--entity-name 1 --add-config cordoned.log.dirs=*",
@@ -217,12 +217,12 @@ fn cordons_throttles_and_overridden_properties_are_found() {
             "kafka-configs",
             &format!("--alter --entity-type brokers {config}"),
         );
-        expect(&node.address, &[expected])[0].apply(&home);
+        expect(&node.address, &[expected])[0].apply(&node_dir);
         expect(&node.address, &[]);
     }
 
     // No broker describes the file of a controller.
-    let file = home.path().join("controller.properties");
+    let file = node_dir.path().join("controller.properties");
     std::fs::write(&file, "node.id=9\nmin.insync.replicas=3\n").unwrap();
     let file = file.to_str().unwrap();
     let (findings, _) = doctor(&[file, "--bootstrap-server", &node.address]);
@@ -235,8 +235,8 @@ fn cordons_throttles_and_overridden_properties_are_found() {
 
 #[test]
 fn hanging_transactions_and_future_timestamps_are_found() {
-    let home = single_node().with("transaction.partition.verification.enable", "false");
-    let node = home.start();
+    let node_dir = single_node().with("transaction.partition.verification.enable", "false");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let late = [("message.timestamp.after.max.ms", "9223372036854775807")];
     wire.create_topic("t", 1, &late);
@@ -255,7 +255,7 @@ fn hanging_transactions_and_future_timestamps_are_found() {
         &node.address,
         &["problem 1 partition has a hanging transaction (t-0)"],
     )[0]
-    .apply(&home);
+    .apply(&node_dir);
     expect(&node.address, &[]);
 
     wire.create_topic("ahead", 1, &late);
@@ -270,9 +270,9 @@ fn hanging_transactions_and_future_timestamps_are_found() {
 #[test]
 fn dead_nodes_and_a_lost_quorum_are_found_by_the_doctor_and_the_console() {
     let consoles = free_ports::<3>();
-    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
-        let id: usize = home.properties.get("node.id").unwrap().parse().unwrap();
-        replicated(home).with(
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        let id: usize = node_dir.properties.get("node.id").unwrap().parse().unwrap();
+        replicated(node_dir).with(
             "console.listener",
             &format!("127.0.0.1:{}", consoles[id - 1]),
         )
@@ -318,7 +318,7 @@ fn dead_nodes_and_a_lost_quorum_are_found_by_the_doctor_and_the_console() {
         &server,
         &["advice 1 partition (t-0) has a leader other than the preferred"],
     )[0]
-    .apply(&cluster.homes[0]);
+    .apply(&cluster.node_dirs[0]);
     expect(&server, &[]);
 }
 
@@ -335,7 +335,7 @@ fn a_throttled_reassignment_is_no_problem_until_its_target_stops() {
         };
         until("the batch is written", || (produce() == 0).then_some(()));
     }
-    let plan = cluster.homes[0].path().join("plan.json");
+    let plan = cluster.node_dirs[0].path().join("plan.json");
     std::fs::write(
         &plan,
         r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2,3]}]}"#,
@@ -365,7 +365,7 @@ fn a_throttled_reassignment_is_no_problem_until_its_target_stops() {
         "problem Controller 3 is offline",
         "advice A replication throttle",
     );
-    expect(&server, &[offline, "problem Broker 3 is fenced", throttle])[1].apply(&cluster.homes[0]);
+    expect(&server, &[offline, "problem Broker 3 is fenced", throttle])[1].apply(&cluster.node_dirs[0]);
     expect(
         &server,
         &[offline, "problem A replication factor exceeds", throttle],
@@ -377,21 +377,21 @@ fn a_replaced_controller_becomes_a_voter_again_by_the_remedy() {
     let (ports, cluster_id) = (free_ports::<3>(), Uuid([7; 16]).to_string());
     let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
     let voters = [1, 2, 3].map(|id| format!("{id}@{}:{}", addresses[id - 1], Uuid([id as u8; 16])));
-    let homes = [1, 2, 3].map(|id| {
-        let home = replicated(cluster::home(id, "broker,controller", &ports))
+    let node_dirs = [1, 2, 3].map(|id| {
+        let node_dir = replicated(cluster::node_dir(id, "broker,controller", &ports))
             .with("controller.quorum.bootstrap.servers", &addresses.join(","));
-        home.format_with(&cluster_id, InitialControllers::Listed(voters.join(",")));
-        home
+        node_dir.format_with(&cluster_id, InitialControllers::Listed(voters.join(",")));
+        node_dir
     });
-    let [first, _second, third] = homes
+    let [first, _second, third] = node_dirs
         .each_ref()
-        .map(Home::spawn)
+        .map(NodeDir::spawn)
         .map(|node| node.wait_ready());
     third.stop();
-    std::fs::remove_dir_all(homes[2].data()).unwrap();
-    homes[2].format_with(&cluster_id, InitialControllers::None);
-    let _third = homes[2].start();
+    std::fs::remove_dir_all(node_dirs[2].data()).unwrap();
+    node_dirs[2].format_with(&cluster_id, InitialControllers::None);
+    let _third = node_dirs[2].start();
     let replaced = "problem Controller 3 is running with a new metadata directory";
-    expect(&first.address, &[replaced])[0].apply(&homes[2]);
+    expect(&first.address, &[replaced])[0].apply(&node_dirs[2]);
     expect(&first.address, &[]);
 }

@@ -8,10 +8,10 @@ use milena_node_dirs::format::InitialControllers;
 use milena_records::Codec;
 use milena_testkit::free_ports;
 
-use crate::balance::{fill, homes, run, spawn, start};
+use crate::balance::{fill, format_nodes, run, spawn, start};
 use crate::cluster::until;
 use crate::doctor::{doctor, expect, expect_among, single_node};
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::recover_quorum::properties_file;
 use crate::wire::{Wire, batch};
 
@@ -28,8 +28,8 @@ const SETTINGS: [(&str, &str); 6] = [
 
 #[test]
 fn moves_and_throttles_of_an_interrupted_balance_are_recognized() {
-    let homes = homes(2, &free_ports::<1>(), &SETTINGS);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(2, &free_ports::<1>(), &SETTINGS);
+    let mut nodes = start(&node_dirs);
     let (second, first) = (nodes.pop().unwrap(), &nodes[0]);
     let server = &first.address;
     run(
@@ -44,23 +44,23 @@ fn moves_and_throttles_of_an_interrupted_balance_are_recognized() {
     );
     let moving =
         "advice 1 partition (t-0) has a move of milena balance or decommission in progress";
-    expect(server, &[ONE_CONTROLLER, moving])[1].apply(&homes[0]);
+    expect(server, &[ONE_CONTROLLER, moving])[1].apply(&node_dirs[0]);
     command.kill().unwrap();
     command.wait().unwrap();
 
     second.stop();
     let blocked = "problem 1 partition (t-0) has a move of milena balance or decommission to broker 2, which is offline";
-    expect_among(server, blocked).apply(&homes[0]);
-    let _second = homes[1].start();
+    expect_among(server, blocked).apply(&node_dirs[0]);
+    let _second = node_dirs[1].start();
     // The broker was down when its move was cancelled, so it sets the partial copy aside.
     expect_among(server, "advice No topic claims 1 directory named *-stray");
-    for entry in fs::read_dir(homes[1].data()).unwrap() {
+    for entry in fs::read_dir(node_dirs[1].data()).unwrap() {
         let path = entry.unwrap().path();
         if path.to_string_lossy().ends_with("-stray") {
             fs::remove_dir_all(path).unwrap();
         }
     }
-    expect(server, &[ONE_CONTROLLER, single])[1].apply(&homes[0]);
+    expect(server, &[ONE_CONTROLLER, single])[1].apply(&node_dirs[0]);
     expect(server, &[ONE_CONTROLLER]);
 
     run(
@@ -71,14 +71,14 @@ fn moves_and_throttles_of_an_interrupted_balance_are_recognized() {
         server,
         &[ONE_CONTROLLER, "advice The throttles of milena balance"],
     )[1]
-    .apply(&homes[0]);
+    .apply(&node_dirs[0]);
     expect(server, &[ONE_CONTROLLER]);
 }
 
 #[test]
 fn partitions_without_enough_replicas_recover_when_the_named_broker_starts() {
-    let homes = homes(2, &free_ports::<1>(), &SETTINGS);
-    let mut nodes = start(&homes);
+    let node_dirs = format_nodes(2, &free_ports::<1>(), &SETTINGS);
+    let mut nodes = start(&node_dirs);
     let (second, first) = (nodes.pop().unwrap(), &nodes[0]);
     for topic in [
         "alone --replica-assignment 2",
@@ -98,7 +98,7 @@ fn partitions_without_enough_replicas_recover_when_the_named_broker_starts() {
             "Start broker 2."
         );
     }
-    let _second = homes[1].start();
+    let _second = node_dirs[1].start();
     expect(
         &first.address,
         &[ONE_CONTROLLER, "advice 1 topic has replication factor 1"],
@@ -107,12 +107,12 @@ fn partitions_without_enough_replicas_recover_when_the_named_broker_starts() {
 
 #[test]
 fn a_shared_address_and_unreplicated_internal_topics_are_fixed_in_the_properties() {
-    let mut homes = homes(2, &free_ports::<1>(), &SETTINGS);
-    let first = homes[0].start();
-    let correct = homes[1].properties.clone();
+    let mut node_dirs = format_nodes(2, &free_ports::<1>(), &SETTINGS);
+    let first = node_dirs[0].start();
+    let correct = node_dirs[1].properties.clone();
     let key = "offsets.topic.replication.factor";
-    homes[1].properties.set(key, "1");
-    let second = homes[1].start();
+    node_dirs[1].properties.set(key, "1");
+    let second = node_dirs[1].start();
     let found = expect(
         &first.address,
         &[
@@ -123,29 +123,29 @@ fn a_shared_address_and_unreplicated_internal_topics_are_fixed_in_the_properties
     assert!(found[1].remedy.contains(&format!("{key}=2")), "{found:?}");
     second.stop();
 
-    homes[1].properties.set(key, "2");
-    homes[1].properties.set(
+    node_dirs[1].properties.set(key, "2");
+    node_dirs[1].properties.set(
         "advertised.listeners",
         format!("PLAINTEXT://{}", first.address),
     );
-    let second = homes[1].start();
+    let second = node_dirs[1].start();
     expect_among(&first.address, "problem Brokers 1, 2 all advertise");
     second.stop();
-    homes[1].properties = correct;
-    let _second = homes[1].start();
+    node_dirs[1].properties = correct;
+    let _second = node_dirs[1].start();
     expect(&first.address, &[ONE_CONTROLLER]);
 }
 
 #[test]
 fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
-    let mut homes = homes(2, &free_ports::<1>(), &SETTINGS);
-    let disk = homes[1].path().join("second");
-    let dirs = format!("{},{}", homes[1].data().display(), disk.display());
-    homes[1].properties.set("log.dirs", dirs);
-    let file = properties_file(&homes[1]);
-    let format = |home: &Home| doctor(&[&file]).0[0].apply(home);
-    format(&homes[1]);
-    let mut nodes = start(&homes);
+    let mut node_dirs = format_nodes(2, &free_ports::<1>(), &SETTINGS);
+    let disk = node_dirs[1].path().join("second");
+    let dirs = format!("{},{}", node_dirs[1].data().display(), disk.display());
+    node_dirs[1].properties.set("log.dirs", dirs);
+    let file = properties_file(&node_dirs[1]);
+    let format = |node_dir: &NodeDir| doctor(&[&file]).0[0].apply(node_dir);
+    format(&node_dirs[1]);
+    let mut nodes = start(&node_dirs);
     let (second, first) = (nodes.pop().unwrap(), &nodes[0]);
     run(
         first,
@@ -159,7 +159,7 @@ fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
         let records = batch(&[&[0; 600_000]], 1, Codec::NONE);
         let request = crate::replication::records::produce("t", partition, &records, 1);
         Wire::connect(&second.address).try_call(&request, 9);
-        homes[1].log().contains("second is offline").then_some(())
+        node_dirs[1].log().contains("second is offline").then_some(())
     });
     expect_among(
         &first.address,
@@ -169,8 +169,8 @@ fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
         ),
     );
     second.stop();
-    format(&homes[1]);
-    let _second = homes[1].start();
+    format(&node_dirs[1]);
+    let _second = node_dirs[1].start();
     until("only advice is left", || {
         let (findings, _) = doctor(&["--bootstrap-server", &first.address]);
         findings
@@ -184,11 +184,11 @@ fn an_offline_log_directory_is_found_until_its_disk_is_replaced() {
 fn mistakes_in_a_properties_file_are_found_until_they_are_corrected() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
-    let mut home = single_node().with("log.retention.ms", "1000000");
-    let correct = home.properties.clone();
+    let mut node_dir = single_node().with("log.retention.ms", "1000000");
+    let correct = node_dir.properties.clone();
     let listeners = correct.get("listeners").unwrap();
     let in_use = listeners.replacen("127.0.0.1:0", &format!("127.0.0.1:{port}"), 1);
-    let other = Home::unformatted().with("node.id", "2");
+    let other = NodeDir::unformatted().with("node.id", "2");
     other.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Standalone);
     let foreign = other.data().display().to_string();
     for (key, value, text, remedy) in [
@@ -217,13 +217,13 @@ fn mistakes_in_a_properties_file_are_found_until_they_are_corrected() {
             "Correct node.id or log.dirs",
         ),
     ] {
-        home.properties.set(key, value);
-        let (findings, _) = doctor(&[&properties_file(&home)]);
+        node_dir.properties.set(key, value);
+        let (findings, _) = doctor(&[&properties_file(&node_dir)]);
         assert!(
             matches!(&findings[..], [only] if only.text.starts_with(text) && only.remedy.contains(remedy)),
             "{findings:?}"
         );
-        home.properties = correct.clone();
-        assert!(doctor(&[&properties_file(&home)]).0.is_empty());
+        node_dir.properties = correct.clone();
+        assert!(doctor(&[&properties_file(&node_dir)]).0.is_empty());
     }
 }

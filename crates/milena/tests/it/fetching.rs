@@ -13,7 +13,7 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
 
 const NOW: i64 = 1_700_000_000_000;
@@ -77,8 +77,8 @@ fn fill(wire: &mut Wire, topic: &str) -> usize {
 
 #[test]
 fn a_fetch_waits_for_data_or_its_time() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let (mut reader, mut writer) = (Wire::connect(&node.address), Wire::connect(&node.address));
     let topic = Topic::new(&mut writer, "polled", 1);
     let mut fetch = topic.fetch(&[(0, 0)]);
@@ -109,8 +109,8 @@ fn a_fetch_waits_for_data_or_its_time() {
 
 /// Sends a fetch that waits for data, followed by something that closes the connection.
 fn close_during_waiting_fetch(end: impl FnOnce(&mut Wire)) {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "polled", 1);
     let mut fetch = topic.fetch(&[(0, 0)]);
@@ -135,8 +135,8 @@ fn a_waiting_fetch_gets_its_response_before_the_connection_closes() {
 
 #[test]
 fn bytes_are_bounded_but_the_first_batch_always_comes() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "bounded", 2);
     let size = fill(&mut wire, "bounded");
@@ -165,8 +165,8 @@ fn bytes_are_bounded_but_the_first_batch_always_comes() {
 
 #[test]
 fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "cold", 1);
     let mut sent = Vec::new();
@@ -179,7 +179,7 @@ fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
     fetch.topics[0].partitions[0].partition_max_bytes = 10 << 20;
     let warm = bytes(only(&wire.call(&fetch, 18)));
     assert_eq!(warm.len(), sent.iter().sum::<usize>());
-    let log = OsDisk.open(&home.partition_file("cold", ".log"), OpenMode::ReadWrite);
+    let log = OsDisk.open(&node_dir.partition_file("cold", ".log"), OpenMode::ReadWrite);
     let log = log.expect("the log");
     for _ in 0..3 {
         log.sync_all().expect("written out");
@@ -198,8 +198,8 @@ fn records_outside_the_page_cache_are_sent_completely_and_in_order() {
 
 #[test]
 fn every_version_reads_the_same_records() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "versions", 1);
     let size = fill(&mut wire, "versions");
@@ -248,8 +248,8 @@ fn every_version_reads_the_same_records() {
 
 #[test]
 fn a_session_returns_only_changed_partitions() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "session", 2);
     let mut open = topic.fetch(&[(0, 0), (1, 0)]);
@@ -293,8 +293,8 @@ fn a_session_returns_only_changed_partitions() {
 
 #[test]
 fn offsets_are_found_by_time_and_by_their_special_names() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("times", 1, &[]);
     let empty = [
@@ -361,8 +361,8 @@ fn delete_before(wire: &mut Wire, offset: i64) -> (i16, i64) {
 
 #[test]
 fn deleted_records_stay_deleted() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topic = Topic::new(&mut wire, "deleted", 1);
     fill(&mut wire, "deleted");
@@ -385,7 +385,7 @@ fn deleted_records_stay_deleted() {
         3
     );
     node.stop();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(wire.log_end("deleted"), 5);
     assert_eq!(
@@ -413,8 +413,8 @@ fn sequenced(id: i64, epoch: i16, sequence: i32) -> Bytes {
 
 #[test]
 fn sequences_are_kept_over_a_kill() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("sequences", 1, &[]);
     let without_transactions = InitProducerIdRequest {
@@ -440,7 +440,7 @@ fn sequences_are_kept_over_a_kill() {
     );
     assert_eq!(send(&mut wire, 0, 7), (gap, -1));
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(wire.log_end("sequences"), 3);
     assert_eq!(send(&mut wire, 0, 2), (0, 2));

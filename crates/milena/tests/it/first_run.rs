@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
 use crate::cluster::until;
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::tools::tool;
 
 const MILENA: &str = env!("CARGO_BIN_EXE_milena");
@@ -181,11 +181,11 @@ fn conflicting_arguments_are_refused_before_anything_is_written() {
 
 #[test]
 fn the_ready_line_names_a_client_listener() {
-    let home = Home::new().with(
+    let node_dir = NodeDir::new().with(
         "listeners",
         "CONTROLLER://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
     );
-    let (status, _, errors) = tool(&home.start(), "kafka-topics", &["--create", "--topic", "t"]);
+    let (status, _, errors) = tool(&node_dir.start(), "kafka-topics", &["--create", "--topic", "t"]);
     assert_eq!(status, 0, "{errors}");
 }
 
@@ -193,18 +193,18 @@ fn the_ready_line_names_a_client_listener() {
 fn the_log_has_kafkas_start_line_and_the_remedy_for_a_registry_port_in_use() {
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("localhost:{}", other.local_addr().unwrap().port());
-    let home = Home::new().with("schema.registry.listener", &address);
-    let _node = home.start();
-    home.wait_for_log("Kafka Server started");
-    home.wait_for_log("Choose another port with --override schema.registry.listener=");
+    let node_dir = NodeDir::new().with("schema.registry.listener", &address);
+    let _node = node_dir.start();
+    node_dir.wait_for_log("Kafka Server started");
+    node_dir.wait_for_log("Choose another port with --override schema.registry.listener=");
 }
 
 #[test]
 fn lost_and_found_in_a_log_directory_is_ignored() {
-    let home = Home::new();
-    let found = home.data().join("lost+found");
+    let node_dir = NodeDir::new();
+    let found = node_dir.data().join("lost+found");
     fs::create_dir(&found).unwrap();
-    let node = home.start();
+    let node = node_dir.start();
     let (status, _, errors) = tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
     assert_eq!(status, 0, "{errors}");
     node.stop();
@@ -213,10 +213,10 @@ fn lost_and_found_in_a_log_directory_is_ignored() {
 
 #[test]
 fn a_refused_offsets_file_fails_a_dry_run() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
-    let file = home.path().join("offsets.csv");
+    let file = node_dir.path().join("offsets.csv");
     for (text, expected) in [("t,0,0", 0), ("t;0;0", 1), ("missing,0,0", 1), ("", 1)] {
         fs::write(&file, text).unwrap();
         let args = [

@@ -10,9 +10,9 @@ use milena_protocol::AlterConfigsRequest;
 use milena_protocol::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_testkit::free_ports;
 
-use crate::cluster::{home, until};
+use crate::cluster::{node_dir, until};
 use crate::lost_metadata::copy;
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::restore::{
     commit, empty_node, files, filled, read, refused, restore, restored, row, run, wait_for_backup,
@@ -23,35 +23,35 @@ use crate::transactional::offset_of_group;
 use crate::wire::Wire;
 
 /// The ids that `--list` shows, oldest first.
-fn generations(home: &Home) -> Vec<String> {
-    let listed = restored(home, &["--list"]);
+fn generations(node_dir: &NodeDir) -> Vec<String> {
+    let listed = restored(node_dir, &["--list"]);
     let ids = listed.lines().flat_map(|it| it.strip_prefix("Generation "));
     ids.map(str::to_owned).collect()
 }
 
-fn wait_for_generations(home: &Home, count: usize) -> Vec<String> {
+fn wait_for_generations(node_dir: &NodeDir, count: usize) -> Vec<String> {
     until("the generations are complete", || {
         // A generation can appear between the two listings, so the second one checks that all are complete.
-        let ids = generations(home);
-        let is_complete = !restored(home, &["--list"]).contains("Complete as of:  -");
+        let ids = generations(node_dir);
+        let is_complete = !restored(node_dir, &["--list"]).contains("Complete as of:  -");
         (is_complete && ids.len() == count).then_some(ids)
     })
 }
 
-fn offsets_of_table(home: &Home, args: &[&str]) -> Option<i64> {
-    let (_, printed) = restore(home, &[&["--dry-run"], args].concat());
+fn offsets_of_table(node_dir: &NodeDir, args: &[&str]) -> Option<i64> {
+    let (_, printed) = restore(node_dir, &[&["--dry-run"], args].concat());
     row(&printed, "table").map(|(_, offsets, _)| offsets)
 }
 
 /// A node whose compacted topic has 10 records that are backed up.
-fn with_table(bucket: &Path) -> (Home, Node) {
-    let home = with_backups(Home::new(), bucket);
-    let node = home.start();
+fn with_table(bucket: &Path) -> (NodeDir, Node) {
+    let node_dir = with_backups(NodeDir::new(), bucket);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
     write(&mut wire, "table", 0..10);
     wait_for_backup(bucket);
-    (home, node)
+    (node_dir, node)
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
     node.kill();
     let (target, before) = (empty_node(bucket.path()), files(bucket.path()));
 
-    let formatted = with_backups(Home::new(), bucket.path());
+    let formatted = with_backups(NodeDir::new(), bucket.path());
     let node = formatted.start();
     formatted.wait_for_log("also has a backup of another cluster with this id");
     let ids = wait_for_generations(&target, 2);
@@ -96,13 +96,13 @@ fn a_cluster_that_is_formatted_again_keeps_the_old_backup() {
 #[test]
 fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
     let bucket = tempfile::tempdir().unwrap();
-    let home = empty_node(bucket.path());
-    let address = home.properties.get("listeners").unwrap().to_owned();
+    let node_dir = empty_node(bucket.path());
+    let address = node_dir.properties.get("listeners").unwrap().to_owned();
     let port = address.rsplit(':').next().unwrap();
-    let home = home.with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
+    let node_dir = node_dir.with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
     let unspecified = InitialControllers::Unspecified;
-    home.format_with(&Uuid([7; 16]).to_string(), unspecified);
-    let node = home.start();
+    node_dir.format_with(&Uuid([7; 16]).to_string(), unspecified);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("table", 1, &[("cleanup.policy", "compact")]);
     write(&mut wire, "table", 0..10);
@@ -110,12 +110,12 @@ fn a_running_copy_is_noticed_and_both_histories_stay_restorable() {
     node.stop();
     let [port] = free_ports();
     let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}");
-    let other = with_backups(Home::unformatted(), bucket.path())
+    let other = with_backups(NodeDir::unformatted(), bucket.path())
         .with("listeners", &listeners)
         .with("controller.quorum.voters", &format!("1@127.0.0.1:{port}"));
-    copy(&home.data(), &other.data());
+    copy(&node_dir.data(), &other.data());
 
-    let original = home.start();
+    let original = node_dir.start();
     write(&mut Wire::connect(&original.address), "table", 10..20);
     wait_for_backup(bucket.path());
     // The copy's metadata has the original's address, so a recovery refuses.
@@ -167,15 +167,15 @@ fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
     manifests.retain(|path| path.to_string_lossy().ends_with(".rsm-manifest"));
     fs::remove_file(manifests[2]).unwrap();
     let [port] = free_ports();
-    let home = with_registry(empty_node(bucket.path()), port);
-    refused(&home, &["--dry-run"], "tiered-0 has a gap");
-    refused(&home, &[], "--accept-loss");
-    let printed = restored(&home, &["--accept-loss"]);
+    let node_dir = with_registry(empty_node(bucket.path()), port);
+    refused(&node_dir, &["--dry-run"], "tiered-0 has a gap");
+    refused(&node_dir, &[], "--accept-loss");
+    let printed = restored(&node_dir, &["--accept-loss"]);
     assert!(printed.contains("group readers are dropped"), "{printed}");
     let again = empty_node(bucket.path());
     refused(&again, &["--accept-loss"], "was already restored");
 
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let (_, records) = read(&mut wire, "tiered");
     assert!(records.contains_key(&27) && !records.contains_key(&0));
@@ -190,7 +190,7 @@ fn a_restore_names_what_is_lost_and_reuses_no_schema_id_or_group_offset() {
 #[test]
 fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
     let bucket = tempfile::tempdir().unwrap();
-    let (home, node) = filled(bucket.path());
+    let (node_dir, node) = filled(bucket.path());
     wait_for_backup(bucket.path());
     let alter = "--alter --entity-type brokers --entity-default";
     let disable = "--add-config remote.storage.backup.interval.ms=-1";
@@ -220,7 +220,7 @@ fn a_backup_of_format_version_1_is_restored_and_then_replaced() {
     assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
 
-    let node = home.start();
+    let node = node_dir.start();
     write(&mut Wire::connect(&node.address), "table", 30..35);
     let enable = "--delete-config remote.storage.backup.interval.ms";
     run(&node, "kafka-configs", &format!("{alter} {enable}"));
@@ -235,9 +235,9 @@ fn a_copy_stays_read_only_if_a_client_replaces_the_cluster_wide_configs() {
     let bucket = tempfile::tempdir().unwrap();
     let (_home, node) = with_table(bucket.path());
     node.kill();
-    let home = empty_node(bucket.path());
-    restored(&home, &["--read-only"]);
-    let copy = home.start();
+    let node_dir = empty_node(bucket.path());
+    restored(&node_dir, &["--read-only"]);
+    let copy = node_dir.start();
     let config = |(name, value): (&'static str, &'static str)| AlterableConfig {
         name: name.into(),
         value: Some(value.into()),
@@ -272,10 +272,10 @@ fn an_unchanged_log_is_backed_up_to_a_store_that_is_adopted() {
     let root = tempfile::tempdir().unwrap();
     let bucket = root.path().join("bucket");
     fs::create_dir(&bucket).unwrap();
-    let (home, node) = with_table(&bucket);
+    let (node_dir, node) = with_table(&bucket);
     fs::rename(&bucket, root.path().join("lost")).unwrap();
     fs::create_dir_all(&bucket).unwrap();
-    let file = properties_file(&home);
+    let file = properties_file(&node_dir);
     let (succeeded, printed) = milena(&[
         "adopt-store",
         "-c",
@@ -293,8 +293,8 @@ fn an_unchanged_log_is_backed_up_to_a_store_that_is_adopted() {
 #[test]
 fn a_partial_backup_does_not_hide_the_offsets_of_the_complete_one() {
     let bucket = tempfile::tempdir().unwrap();
-    let home = with_backups(Home::new(), bucket.path());
-    let node = home.start();
+    let node_dir = with_backups(NodeDir::new(), bucket.path());
+    let node = node_dir.start();
     let positions = || {
         let mut all = files(bucket.path()).into_iter();
         all.rfind(|(path, _)| path.parent().unwrap().ends_with("positions"))
@@ -320,13 +320,13 @@ fn a_missing_last_object_of_a_log_is_a_loss() {
     let mut pieces = Vec::from_iter(files(bucket.path()).into_keys());
     pieces.retain(|path| path.to_string_lossy().contains(&table));
     pieces.iter().for_each(|it| fs::remove_file(it).unwrap());
-    let home = empty_node(bucket.path());
+    let node_dir = empty_node(bucket.path());
     refused(
-        &home,
+        &node_dir,
         &["--dry-run"],
         "table-0 lacks the object with the offsets 0 to 9",
     );
-    restored(&home, &["--dry-run", "--accept-loss"]);
+    restored(&node_dir, &["--dry-run", "--accept-loss"]);
 }
 
 #[test]
@@ -413,15 +413,15 @@ fn a_restore_that_missed_the_broker_does_not_replace_the_backup() {
     let (_home, node) = with_table(bucket.path());
     node.kill();
     let ports = free_ports::<1>();
-    let homes = [(1, "controller"), (2, "broker")].map(|(id, roles)| {
-        with_backups(home(id, roles, &ports), bucket.path()).with(
+    let node_dirs = [(1, "controller"), (2, "broker")].map(|(id, roles)| {
+        with_backups(node_dir(id, roles, &ports), bucket.path()).with(
             "controller.quorum.bootstrap.servers",
             &format!("127.0.0.1:{}", ports[0]),
         )
     });
-    restored(&homes[0], &["--brokers", "2"]);
-    homes[1].format_with(&Uuid([7; 16]).to_string(), InitialControllers::None);
-    let _nodes = start_all(&homes);
+    restored(&node_dirs[0], &["--brokers", "2"]);
+    node_dirs[1].format_with(&Uuid([7; 16]).to_string(), InitialControllers::None);
+    let _nodes = start_all(&node_dirs);
     let target = empty_node(bucket.path());
     wait_for_generations(&target, 2);
     refused(&target, &["--dry-run"], "several histories");

@@ -19,8 +19,8 @@ use milena_protocol::{
 };
 use milena_records::{Codec, Compression};
 
-use crate::cluster::{home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 use crate::transactional::now_ms;
 use crate::wire::{Outcome, Wire, batch, produce};
 
@@ -93,12 +93,12 @@ fn kilobyte(timestamp: i64) -> bytes::Bytes {
 
 #[test]
 fn requests_and_responses_have_size_limits() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("message.max.bytes", "2000")
         .with("fetch.max.bytes", "2500")
         .with("max.request.partition.size.limit", "2")
         .with("max.incremental.fetch.session.cache.slots", "1");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("bounded", 3, &[]);
     for _ in 0..3 {
@@ -136,10 +136,10 @@ fn requests_and_responses_have_size_limits() {
 
 #[test]
 fn topics_come_and_go_only_where_that_is_allowed() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("auto.create.topics.enable", "false")
         .with("delete.topic.enable", "false");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     for _ in 0..2 {
@@ -159,17 +159,17 @@ fn topics_come_and_go_only_where_that_is_allowed() {
     assert_eq!(response.responses[0].error_code, disabled);
     assert_eq!(wire.log_end("kept"), 0);
     drop(node);
-    let home = Home::new().with("auto.create.topics.enable", "true");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("auto.create.topics.enable", "true");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    home.within(SOON, "it is created", || {
+    node_dir.within(SOON, "it is created", || {
         metadata(&mut wire, "wanted").topics[0].error_code == 0
     });
 }
 
 #[test]
 fn clients_receive_the_advertised_address_and_rack() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("advertised.listeners", "PLAINTEXT://kafka.example:19092")
         .with("broker.rack", "rack-7");
     // The node prints the advertised address, so the real one must be chosen in advance.
@@ -177,11 +177,11 @@ fn clients_receive_the_advertised_address_and_rack() {
     let local = free.local_addr().expect("bound").to_string();
     drop(free);
     let listeners = format!("PLAINTEXT://{local},CONTROLLER://127.0.0.1:0");
-    let home = home.with("listeners", &listeners);
-    let node = home.start();
+    let node_dir = node_dir.with("listeners", &listeners);
+    let node = node_dir.start();
     assert_eq!(node.address, "kafka.example:19092");
     let mut wire = Wire::connect(&local);
-    home.within(SOON, "it registers", || {
+    node_dir.within(SOON, "it registers", || {
         let response = metadata(&mut wire, "any");
         response.brokers.first().is_some_and(|broker| {
             let rack = broker.rack.as_ref().map(|rack| rack.to_string());
@@ -193,8 +193,8 @@ fn clients_receive_the_advertised_address_and_rack() {
 
 #[test]
 fn an_address_has_as_many_connections_as_it_may() {
-    let home = Home::new().with("max.connections.per.ip", "2");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("max.connections.per.ip", "2");
+    let node = node_dir.start();
     let mut first = Wire::connect(&node.address);
     let mut second = Wire::connect(&node.address);
     assert!(first.is_served() && second.is_served());
@@ -204,7 +204,7 @@ fn an_address_has_as_many_connections_as_it_may() {
     let key = "max.connections.per.ip.overrides";
     assert_eq!(first.alter_config(BROKER, "1", key, exception).0, 0);
     let mut more = None;
-    home.within(SOON, "the exception holds", || {
+    node_dir.within(SOON, "the exception holds", || {
         let mut wire = Wire::connect(&node.address);
         let taken =
             wire.outcome(Duration::from_millis(100)) == Outcome::Nothing && wire.is_served();
@@ -213,7 +213,7 @@ fn an_address_has_as_many_connections_as_it_may() {
     });
     assert_eq!(Wire::connect(&node.address).outcome(SOON), Outcome::Closed);
     drop(more);
-    home.within(SOON, "a place is given back", || {
+    node_dir.within(SOON, "a place is given back", || {
         let mut wire = Wire::connect(&node.address);
         wire.outcome(Duration::from_millis(100)) == Outcome::Nothing
     });
@@ -224,13 +224,13 @@ fn an_address_has_as_many_connections_as_it_may() {
 fn connections_beyond_the_limit_wait_for_a_place() {
     let listeners = "EXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
     let protocols = "EXT:PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT";
-    let home = Home::unformatted()
+    let node_dir = NodeDir::unformatted()
         .with("listeners", listeners)
         .with("listener.security.protocol.map", protocols)
         .with("inter.broker.listener.name", "PLAINTEXT")
         .with("max.connections", "2");
-    home.format(&Uuid([7; 16]).to_string());
-    let node = home.start();
+    node_dir.format(&Uuid([7; 16]).to_string());
+    let node = node_dir.start();
     let mut first = Wire::connect(&node.address);
     let mut second = Wire::connect(&node.address);
     assert!(first.is_served() && second.is_served());
@@ -244,7 +244,7 @@ fn connections_beyond_the_limit_wait_for_a_place() {
 /// The inter-broker listener is exempt only if clients have a separate listener.
 #[test]
 fn the_only_listener_has_the_limit_too() {
-    let node = Home::new().with("max.connections", "1").start();
+    let node = NodeDir::new().with("max.connections", "1").start();
     let mut first = Wire::connect(&node.address);
     assert!(first.is_served());
     let mut second = Wire::connect(&node.address);
@@ -259,10 +259,10 @@ fn the_only_listener_has_the_limit_too() {
 #[test]
 fn requests_under_way_take_no_more_memory_than_they_may() {
     let most = 1_048_576_i32;
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("socket.request.max.bytes", &most.to_string())
         .with("queued.max.request.bytes", &most.to_string());
-    let node = home.start();
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     let mut silent = Wire::connect(&node.address);
     silent.send_raw(&most.to_be_bytes());
@@ -287,8 +287,8 @@ fn requests_under_way_take_no_more_memory_than_they_may() {
 
 #[test]
 fn a_silent_connection_is_closed() {
-    let home = Home::new().with("connections.max.idle.ms", "400");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("connections.max.idle.ms", "400");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert!(wire.is_served());
     assert_eq!(wire.outcome(SOON), Outcome::Closed);
@@ -297,12 +297,12 @@ fn a_silent_connection_is_closed() {
 /// Broker keys are the defaults for topics, and topic configs override them.
 #[test]
 fn segments_and_their_indexes_have_the_configured_sizes() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("log.segment.bytes", SEGMENT_BYTES)
         .with("log.index.interval.bytes", "100")
         .with("log.index.size.max.bytes", "83")
         .with("log.preallocate", "true");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("brokers", 1, &[]);
     let own = [
@@ -318,7 +318,7 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
         }
     }
     let sizes = |topic: &str, ending: &str| {
-        let found = files(&home.data().join(format!("{topic}-0")), ending);
+        let found = files(&node_dir.data().join(format!("{topic}-0")), ending);
         found.into_iter().map(|(_, size)| size).collect::<Vec<_>>()
     };
     let logs = sizes("brokers", ".log");
@@ -338,20 +338,20 @@ fn segments_and_their_indexes_have_the_configured_sizes() {
         assert!(segments.contains(&more), "{topic}: {more} segments");
     }
     drop(node);
-    let home = Home::new().with("log.segment.bytes", SEGMENT_BYTES);
-    let node = home.start();
+    let node_dir = NodeDir::new().with("log.segment.bytes", SEGMENT_BYTES);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("whole", 1, &[("preallocate", "true")]);
-    let log = files(&home.data().join("whole-0"), ".log");
+    let log = files(&node_dir.data().join("whole-0"), ".log");
     assert_eq!(log[0].1, 1_048_576);
 }
 
 #[test]
 fn times_of_records_are_checked_or_replaced() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("log.message.timestamp.before.max.ms", "60000")
         .with("log.message.timestamp.after.max.ms", "60000");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("checked", 1, &[]);
     let lenient = [
@@ -367,8 +367,8 @@ fn times_of_records_are_checked_or_replaced() {
         assert_eq!(wire.produce("lenient", records, -1).error_code, 0);
     }
     drop(node);
-    let home = Home::new().with("log.message.timestamp.type", "LogAppendTime");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("log.message.timestamp.type", "LogAppendTime");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("stamped", 1, &[]);
     let before = now_ms();
@@ -384,35 +384,35 @@ fn segments_roll_by_the_records_times() {
         ("log.roll.hours", "1", 2 * HOUR_MS),
         ("log.roll.ms", "1000", 5_000),
     ] {
-        let home = Home::new().with(key, value);
-        let node = home.start();
+        let node_dir = NodeDir::new().with(key, value);
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         wire.create_topic("rolls", 1, &[]);
         for index in 0..3 {
             let records = kilobyte(start + index * apart);
             assert_eq!(wire.produce("rolls", records, -1).error_code, 0);
         }
-        let logs = files(&home.data().join("rolls-0"), ".log");
+        let logs = files(&node_dir.data().join("rolls-0"), ".log");
         assert_eq!(logs.len(), 3, "{key}={value}");
     }
 }
 
 /// Removes a key from the properties.
-pub fn without(mut home: Home, key: &str) -> Home {
-    let kept = home.properties.iter().filter(|(name, _)| *name != key);
+pub fn without(mut node_dir: NodeDir, key: &str) -> NodeDir {
+    let kept = node_dir.properties.iter().filter(|(name, _)| *name != key);
     let kept: Vec<(String, String)> = kept.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-    home.properties = kept.into_iter().collect::<Properties>();
-    home
+    node_dir.properties = kept.into_iter().collect::<Properties>();
+    node_dir
 }
 
 #[test]
 fn retention_looks_at_size_and_age() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("log.segment.bytes", SEGMENT_BYTES)
         .with("log.retention.bytes", "1000000")
         .with("log.retention.check.interval.ms", "100")
         .with("log.segment.delete.delay.ms", "100");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("sized", 1, &[]);
     wire.create_topic("kept", 1, &[("retention.bytes", "-1")]);
@@ -421,21 +421,21 @@ fn retention_looks_at_size_and_age() {
             assert_eq!(wire.produce(topic, large(now_ms()), -1).error_code, 0);
         }
     }
-    home.within(SOON, "the first segments go", || {
+    node_dir.within(SOON, "the first segments go", || {
         wire.list_offset("sized", 0, -2).2 == 2
     });
     assert_eq!(wire.list_offset("kept", 0, -2).2, 0);
-    home.within(SOON, "their files go too", || {
-        files(&home.data().join("sized-0"), ".deleted").is_empty()
+    node_dir.within(SOON, "their files go too", || {
+        files(&node_dir.data().join("sized-0"), ".deleted").is_empty()
     });
     drop(node);
     // The first check runs at startup, and the next would be in an hour.
-    let home = without(Home::new(), "log.retention.ms")
+    let node_dir = without(NodeDir::new(), "log.retention.ms")
         .with("log.retention.minutes", "10")
         .with("log.roll.hours", "1")
         .with("log.retention.check.interval.ms", "3600000")
         .with("log.initial.task.delay.ms", "0");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("aged", 1, &[]);
     for age in [9, 6, 0] {
@@ -443,17 +443,17 @@ fn retention_looks_at_size_and_age() {
         assert_eq!(wire.produce("aged", records, -1).error_code, 0);
     }
     node.stop();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    home.within(SOON, "what is old goes", || {
+    node_dir.within(SOON, "what is old goes", || {
         wire.list_offset("aged", 0, -2).2 == 2
     });
 }
 
 #[test]
 fn files_of_deleted_segments_stay_for_a_while() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let topics = [("soon", "1"), ("late", "3600000")];
     for (topic, delay) in topics {
@@ -480,15 +480,15 @@ fn files_of_deleted_segments_stay_for_a_while() {
     }
     // Trigger a retention check, which deletes the segments before the log start offset.
     node.stop();
-    let home = home
+    let node_dir = node_dir
         .with("log.retention.check.interval.ms", "100")
         .with("log.retention.ms", "-1");
-    let node = home.start();
-    let dir = |topic: &str| home.data().join(format!("{topic}-0"));
-    home.within(SOON, "two segments of each are renamed", || {
+    let node = node_dir.start();
+    let dir = |topic: &str| node_dir.data().join(format!("{topic}-0"));
+    node_dir.within(SOON, "two segments of each are renamed", || {
         files(&dir("late"), ".log.deleted").len() == 2
     });
-    home.within(SOON, "the files are removed", || {
+    node_dir.within(SOON, "the files are removed", || {
         let (log, deleted) = (files(&dir("soon"), ".log"), files(&dir("soon"), ".deleted"));
         log.len() == 1 && deleted.is_empty()
     });
@@ -498,11 +498,11 @@ fn files_of_deleted_segments_stay_for_a_while() {
 
 /// Returns the log size for each codec at these compression levels.
 fn compressed(levels: [(&str, &str); 3]) -> Vec<u64> {
-    let mut home = Home::new();
+    let mut node_dir = NodeDir::new();
     for (key, level) in levels {
-        home = home.with(key, level);
+        node_dir = node_dir.with(key, level);
     }
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let text: Vec<u8> = (0..60_000_u32)
         .flat_map(|n| {
@@ -515,7 +515,7 @@ fn compressed(levels: [(&str, &str); 3]) -> Vec<u64> {
         wire.create_topic(codec, 1, &[("compression.type", codec)]);
         let records = batch(&[&text], now_ms(), Codec::NONE);
         assert_eq!(wire.produce(codec, records, -1).error_code, 0);
-        files(&home.data().join(format!("{codec}-0")), ".log")[0].1
+        files(&node_dir.data().join(format!("{codec}-0")), ".log")[0].1
     });
     sizes.to_vec()
 }
@@ -538,8 +538,8 @@ fn higher_levels_compress_better() {
 
 #[test]
 fn what_a_batch_becomes_is_bounded() {
-    let home = Home::new().with("max.decompressed.message.bytes", "100000");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("max.decompressed.message.bytes", "100000");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("bounded", 1, &[]);
     let own = [("max.decompressed.message.bytes", "1000000")];
@@ -555,13 +555,13 @@ fn what_a_batch_becomes_is_bounded() {
 
 #[test]
 fn data_and_metadata_use_the_configured_directories() {
-    let home = without(Home::unformatted(), "log.dirs");
-    let (data, meta) = (home.path().join("one"), home.path().join("meta"));
-    let home = home
+    let node_dir = without(NodeDir::unformatted(), "log.dirs");
+    let (data, meta) = (node_dir.path().join("one"), node_dir.path().join("meta"));
+    let node_dir = node_dir
         .with("log.dir", &data.display().to_string())
         .with("metadata.log.dir", &meta.display().to_string());
-    home.format(&Uuid([7; 16]).to_string());
-    let node = home.start();
+    node_dir.format(&Uuid([7; 16]).to_string());
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("placed", 1, &[]);
     assert!(data.join("placed-0").is_dir());
@@ -573,31 +573,31 @@ fn data_and_metadata_use_the_configured_directories() {
 
 #[test]
 fn the_metadata_log_rolls_and_is_summed_up_by_size() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("metadata.log.max.record.bytes.between.snapshots", "2000")
         .with("internal.metadata.log.segment.bytes", "4000");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for index in 0..40 {
         wire.create_topic(&format!("topic-{index}"), 1, &[]);
     }
-    let dir = home.data().join("__cluster_metadata-0");
-    home.within(SOON, "there are snapshots", || {
+    let dir = node_dir.data().join("__cluster_metadata-0");
+    node_dir.within(SOON, "there are snapshots", || {
         // The first snapshot is the bootstrap snapshot.
         files(&dir, ".checkpoint").iter().any(|(path, _)| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             !name.starts_with("00000000000000000000-")
         })
     });
-    let ever = home.log();
+    let ever = node_dir.log();
     let segments = files(&dir, ".log").len() + files(&dir, ".log.deleted").len();
     assert!(segments > 1, "{segments} segments\n{ever}");
     drop(node);
 }
 
 /// The records of the metadata log, as `kafka-dump-log` prints them.
-fn metadata_records(home: &Home) -> String {
-    let log = files(&home.data().join("__cluster_metadata-0"), ".log")
+fn metadata_records(node_dir: &NodeDir) -> String {
+    let log = files(&node_dir.data().join("__cluster_metadata-0"), ".log")
         .remove(0)
         .0;
     let dumped = Command::new(env!("CARGO_BIN_EXE_milena"))
@@ -611,9 +611,9 @@ fn metadata_records(home: &Home) -> String {
 #[test]
 fn a_broker_requests_controlled_shutdown_only_if_enabled() {
     for (value, expected) in [("true", true), ("false", false)] {
-        let home = Home::new().with("controlled.shutdown.enable", value);
-        home.start().stop();
-        let records = metadata_records(&home);
+        let node_dir = NodeDir::new().with("controlled.shutdown.enable", value);
+        node_dir.start().stop();
+        let records = metadata_records(&node_dir);
         assert!(records.contains("REGISTER_BROKER_RECORD"), "{records}");
         let is_fenced = records.contains("\"fenced\":1");
         assert_eq!(is_fenced, expected, "controlled.shutdown.enable={value}\n{records}");
@@ -625,11 +625,11 @@ fn an_idle_controller_writes_only_where_it_is_to_and_where_others_follow() {
     let no_ops = |value: &str, is_followed: bool| {
         let ports = milena_testkit::free_ports::<1>();
         let node = |id, roles| {
-            let home = home(id, roles, &ports)
+            let node_dir = node_dir(id, roles, &ports)
                 .with("controller.quorum.voters", &static_voters(&ports))
                 .with("metadata.max.idle.interval.ms", value);
-            home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-            home
+            node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+            node_dir
         };
         let (leader, follower) = (node(1, "broker,controller"), node(2, "broker"));
         let leads = leader.start();

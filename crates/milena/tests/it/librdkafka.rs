@@ -9,7 +9,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::{Header, Headers, Message, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::wire::Wire;
 
 const WITHIN: Duration = Duration::from_secs(30);
@@ -85,8 +85,8 @@ fn read(consumer: &BaseConsumer, count: usize) -> Vec<(String, usize)> {
 #[test]
 fn every_codec_goes_through_an_idempotent_producer_and_a_group() {
     const EACH: usize = 500;
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let codecs = ["none", "gzip", "snappy", "lz4"];
     for codec in codecs {
         Wire::connect(&node.address).create_topic(codec, 1, &[]);
@@ -130,10 +130,10 @@ fn every_codec_goes_through_an_idempotent_producer_and_a_group() {
 
 #[test]
 fn transactions_are_seen_whole_or_not_at_all_and_a_zombie_is_fenced() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("transaction.state.log.replication.factor", "1")
         .with("transaction.state.log.min.isr", "1");
-    let node = home.start();
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic("ledger", 1, &[]);
     let mut config = client(&node);
     config.set("transactional.id", "writer");

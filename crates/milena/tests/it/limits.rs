@@ -3,13 +3,13 @@
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{ApiVersionsRequest, IncrementalAlterConfigsRequest};
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
 
 #[test]
 fn those_idle_for_longest_go_where_fewer_connections_are_allowed() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wires = [(); 5].map(|()| Wire::connect(&node.address));
     for place in [3, 0, 4, 1, 2] {
         wires[place].call(&ApiVersionsRequest::default(), 0);

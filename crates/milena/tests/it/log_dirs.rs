@@ -19,8 +19,8 @@ use milena_protocol::{
 };
 use milena_records::Codec;
 
-use crate::cluster::{home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 use crate::replication::cluster::Client;
 use crate::replication::records::{Writer, numbers};
 use crate::wire::{Wire, batch, produce};
@@ -34,12 +34,12 @@ const INVALID_REPLICA_ASSIGNMENT: i16 = 39;
 const LOG_DIR_NOT_FOUND: i16 = 57;
 
 /// A node with two log directories; the metadata log is in the first.
-pub fn two_dirs() -> Home {
-    let home = Home::unformatted();
-    let (first, second) = (home.data(), second(&home));
+pub fn two_dirs() -> NodeDir {
+    let node_dir = NodeDir::unformatted();
+    let (first, second) = (node_dir.data(), second(&node_dir));
     fs::create_dir(&second).expect("a second directory");
     let both = format!("{},{}", first.display(), second.display());
-    let home = home
+    let node_dir = node_dir
         .with("log.dirs", &both)
         .with("metadata.log.dir", &first.display().to_string())
         .with("log.segment.bytes", "1048576")
@@ -48,12 +48,12 @@ pub fn two_dirs() -> Home {
         // A long quota window keeps a move throttled for the whole test.
         .with("alter.log.dirs.replication.quota.window.num", "60")
         .with("alter.log.dirs.replication.quota.window.size.seconds", "5");
-    home.format(&Uuid([7; 16]).to_string());
-    home
+    node_dir.format(&Uuid([7; 16]).to_string());
+    node_dir
 }
 
-pub fn second(home: &Home) -> PathBuf {
-    home.path().join("second")
+pub fn second(node_dir: &NodeDir) -> PathBuf {
+    node_dir.path().join("second")
 }
 
 /// Requests a partition's move to a directory, and returns the error code.
@@ -117,8 +117,8 @@ fn log(dir: &Path) -> Vec<u8> {
 #[test]
 fn a_replica_moves_while_it_is_written() {
     const MOVES: usize = 12;
-    let home = two_dirs();
-    let mut node = home.start();
+    let node_dir = two_dirs();
+    let mut node = node_dir.start();
     let addresses = Arc::new(Mutex::new(vec![Some(node.address.clone())]));
     let client = Client::of(addresses.clone());
     Wire::connect(&node.address).create_topic(TOPIC, 1, &[]);
@@ -137,7 +137,7 @@ fn a_replica_moves_while_it_is_written() {
     let writer = thread::spawn(|| writer.run());
     let mut prng = Prng::new(11);
     let mut kills = 0;
-    let dirs = [home.data(), second(&home)];
+    let dirs = [node_dir.data(), second(&node_dir)];
     for at in 0..MOVES {
         let before = acked.load(Ordering::Acquire);
         until("records between two moves", || {
@@ -151,7 +151,7 @@ fn a_replica_moves_while_it_is_written() {
             thread::sleep(Duration::from_millis(prng.below(200)));
             node.kill();
             kills += 1;
-            node = home.start();
+            node = node_dir.start();
             addresses.lock().unwrap()[0] = Some(node.address.clone());
         }
         until("the replica is in its new directory", || {
@@ -201,9 +201,9 @@ fn throttle(node: &Node, rate: Option<&str>) {
 /// topic deletion.
 #[test]
 fn a_move_can_be_watched_and_cancelled() {
-    let home = two_dirs();
-    let mut node = home.start();
-    let (first, second) = (home.data(), second(&home));
+    let node_dir = two_dirs();
+    let mut node = node_dir.start();
+    let (first, second) = (node_dir.data(), second(&node_dir));
     Wire::connect(&node.address).create_topic(TOPIC, 1, &[]);
     fill(&node.address, TOPIC);
     throttle(&node, Some("1"));
@@ -223,10 +223,10 @@ fn a_move_can_be_watched_and_cancelled() {
     let name = format!("{TOPIC}-0");
     assert_eq!(names(to, &name), [format!("{name}-future")]);
     node.kill();
-    node = home.start();
+    node = node_dir.start();
     is_moving(&node);
     node.stop();
-    node = home.start();
+    node = node_dir.start();
     is_moving(&node);
     // Moving back to the current directory deletes the future replica.
     assert_eq!(alter(&node.address, TOPIC, 0, from), 0);
@@ -263,12 +263,12 @@ fn a_move_can_be_watched_and_cancelled() {
 /// If two replicas are moved concurrently, the second waits for the first.
 #[test]
 fn as_many_move_side_by_side_as_there_are_threads() {
-    let home = two_dirs()
+    let node_dir = two_dirs()
         .with("num.replica.alter.log.dirs.threads", "1")
         .with("alter.log.dirs.replication.quota.window.num", "2")
         .with("alter.log.dirs.replication.quota.window.size.seconds", "1");
-    let node = home.start();
-    let (first, second) = (home.data(), second(&home));
+    let node = node_dir.start();
+    let (first, second) = (node_dir.data(), second(&node_dir));
     let address = &node.address;
     let topics = ["before", "after"];
     for topic in topics {
@@ -295,9 +295,9 @@ fn as_many_move_side_by_side_as_there_are_threads() {
 
 #[test]
 fn directories_are_chosen_and_refused() {
-    let home = two_dirs();
-    let node = home.start();
-    let (first, second) = (home.data(), second(&home));
+    let node_dir = two_dirs();
+    let node = node_dir.start();
+    let (first, second) = (node_dir.data(), second(&node_dir));
     let address = &node.address;
     // A partition that does not exist yet is created in the requested directory.
     for (topic, dir) in [
@@ -313,7 +313,7 @@ fn directories_are_chosen_and_refused() {
     }
     let long = "t".repeat(249);
     assert_eq!(alter(address, &long, 0, &second), INVALID_TOPIC);
-    let nowhere = home.path().join("nowhere");
+    let nowhere = node_dir.path().join("nowhere");
     assert_eq!(alter(address, "a", 0, &nowhere), LOG_DIR_NOT_FOUND);
     // A cordoned directory receives no new replicas.
     let cordon = |value: &str| {
@@ -346,17 +346,17 @@ fn a_broker_exits_if_it_cannot_reach_a_controller_in_time() {
     let ports = milena_testkit::free_ports::<1>();
     let voters = static_voters(&ports);
     let member = |id: usize, roles: &str| {
-        let home = home(id, roles, &ports).with("controller.quorum.voters", &voters);
-        let second = second(&home);
+        let node_dir = node_dir(id, roles, &ports).with("controller.quorum.voters", &voters);
+        let second = second(&node_dir);
         fs::create_dir(&second).expect("a second directory");
-        let first = home.data().display().to_string();
+        let first = node_dir.data().display().to_string();
         let both = format!("{first},{}", second.display());
-        let home = home
+        let node_dir = node_dir
             .with("metadata.log.dir", &first)
             .with("log.dirs", &both)
             .with("log.segment.bytes", "1048576");
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-        home
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        node_dir
     };
     let (controls, serves) = (member(1, "controller"), member(2, "broker"));
     let serves = serves.with("log.dir.failure.timeout.ms", "500");

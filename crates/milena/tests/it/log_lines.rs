@@ -1,6 +1,6 @@
 //! Tests that the log, at its default level, records who changed what.
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::tools::tool;
 
 /// Tools, their flags, and the expected log text.
@@ -54,13 +54,13 @@ const CHANGES: &[(&str, &str, &str)] = &[
 
 #[test]
 fn the_log_names_each_change_and_its_requester() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     for (name, flags, line) in CHANGES {
         let flags: Vec<&str> = flags.split(' ').collect();
         let (status, _, stderr) = tool(&node, name, &flags);
         assert_eq!(status, 0, "{name} {flags:?}: {stderr}");
-        home.wait_for_log(line);
+        node_dir.wait_for_log(line);
     }
-    assert!(!home.log().contains("secret"));
+    assert!(!node_dir.log().contains("secret"));
 }

@@ -11,15 +11,15 @@ use milena_protocol::{
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire};
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node \
                      password=node-pw user_node=node-pw user_alice=alice-pw;";
 
-fn home() -> Home {
+fn node_dir() -> NodeDir {
     let (clients, controllers) = ("listener.name.clients", "listener.name.controller");
-    Home::new()
+    NodeDir::new()
         .with(
             "listeners",
             "CLIENTS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -53,8 +53,8 @@ fn message(text: &'static str) -> SaslAuthenticateRequest {
 
 #[test]
 fn librdkafka_logs_in_and_a_wrong_password_is_logged() {
-    let home = home();
-    let node = home.start();
+    let node_dir = node_dir();
+    let node = node_dir.start();
     let fetch = |password: &str| {
         let consumer: BaseConsumer = ClientConfig::new()
             .set("bootstrap.servers", &node.address)
@@ -69,13 +69,13 @@ fn librdkafka_logs_in_and_a_wrong_password_is_logged() {
     };
     assert_eq!(fetch("alice-pw").expect("it is let in"), 1);
     fetch("alice-PW").expect_err("it is not let in");
-    home.wait_for_log("login refused: wrong password for \"alice\"");
+    node_dir.wait_for_log("login refused: wrong password for \"alice\"");
 }
 
 #[test]
 fn nothing_is_served_before_a_login() {
-    let home = home();
-    let node = home.start();
+    let node_dir = node_dir();
+    let node = node_dir.start();
     let connect = |node: &Node| Wire::connect(&node.address);
 
     let mut wire = connect(&node);
@@ -117,8 +117,8 @@ fn nothing_is_served_before_a_login() {
 
 #[test]
 fn old_clients_log_in_without_requests_around_their_messages() {
-    let home = home();
-    let node = home.start();
+    let node_dir = node_dir();
+    let node = node_dir.start();
     let frame = |text: &str| [&(text.len() as i32).to_be_bytes(), text.as_bytes()].concat();
 
     let mut wire = Wire::connect(&node.address);
@@ -139,7 +139,7 @@ fn old_clients_log_in_without_requests_around_their_messages() {
 #[test]
 fn the_log_warns_of_unsigned_tokens_and_names_what_was_denied() {
     let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;";
-    let home = home()
+    let node_dir = node_dir()
         .with(
             "listener.name.clients.sasl.enabled.mechanisms",
             "PLAIN,OAUTHBEARER",
@@ -150,8 +150,8 @@ fn the_log_warns_of_unsigned_tokens_and_names_what_was_denied() {
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         )
         .with("super.users", "User:node");
-    let node = home.start();
-    let log = home.log();
+    let node = node_dir.start();
+    let log = node_dir.log();
     let warns = |line: &str| {
         ["WARN", "OAUTHBEARER", "CLIENTS"]
             .iter()
@@ -168,15 +168,15 @@ fn the_log_warns_of_unsigned_tokens_and_names_what_was_denied() {
     wire.call(&message("\0alice\0alice-pw"), 2);
     let (code, ..) = wire.list_offset("orders", 0, -1);
     assert_eq!(code, ErrorCode::TopicAuthorizationFailed.code());
-    home.wait_for_log("User:alice is Denied operation = DESCRIBE from host = 127.0.0.1 on resource = Topic:LITERAL:orders");
+    node_dir.wait_for_log("User:alice is Denied operation = DESCRIBE from host = 127.0.0.1 on resource = Topic:LITERAL:orders");
 }
 
 /// Passwords of dynamic configs are stored there in plain text.
 #[test]
 fn only_owner_and_group_may_read_the_metadata_log() {
-    let home = Home::new();
-    home.start().stop();
-    let files = std::fs::read_dir(home.data().join("__cluster_metadata-0")).expect("it is there");
+    let node_dir = NodeDir::new();
+    node_dir.start().stop();
+    let files = std::fs::read_dir(node_dir.data().join("__cluster_metadata-0")).expect("it is there");
     let files = files.flatten().filter(|file| {
         let name = file.file_name().to_string_lossy().into_owned();
         name.ends_with(".log") || name.ends_with(".checkpoint")
@@ -191,15 +191,15 @@ fn only_owner_and_group_may_read_the_metadata_log() {
 
 #[test]
 fn settings_that_cannot_work_get_a_warning() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with(
             "authorizer.class.name",
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         )
         .with("super.users", "User:ANONYMOUS")
         .with_variable("KAFKA_OPTS", "-DsocksProxyHost=localhost");
-    let node = home.start();
-    home.wait_for_log("-DsocksProxyHost in KAFKA_OPTS is ignored");
+    let node = node_dir.start();
+    node_dir.wait_for_log("-DsocksProxyHost in KAFKA_OPTS is ignored");
     let user = "--alter --add-config SCRAM-SHA-256=[password=word] --user";
     let acl =
         "--add --allow-principal User:ann --operation All --resource-pattern-type prefixed --topic";

@@ -8,8 +8,8 @@ use milena_node_dirs::format::InitialControllers;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use milena_protocol::{CreateTopicsRequest, MetadataRequest};
 
-use crate::cluster::{describe, home, static_voters, until};
-use crate::node::Home;
+use crate::cluster::{describe, node_dir, static_voters, until};
+use crate::node::NodeDir;
 use crate::wire::Wire;
 
 pub fn copy(from: &Path, to: &Path) {
@@ -63,28 +63,28 @@ fn leader(address: &str, name: &str) -> Option<i32> {
 #[test]
 fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
     let ports = milena_testkit::free_ports::<1>();
-    let homes: Vec<Home> = ["controller", "broker"]
+    let node_dirs: Vec<NodeDir> = ["controller", "broker"]
         .iter()
         .enumerate()
         .map(|(at, roles)| {
-            let home = home(at + 1, roles, &ports)
+            let node_dir = node_dir(at + 1, roles, &ports)
                 .with("controller.quorum.voters", &static_voters(&ports))
                 .with("broker.session.timeout.ms", "3000");
-            home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-            home
+            node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+            node_dir
         })
         .collect();
-    let older = homes[0].path().join("older");
-    let controller = homes[0].spawn();
-    let broker = homes[1].spawn();
+    let older = node_dirs[0].path().join("older");
+    let controller = node_dirs[0].spawn();
+    let broker = node_dirs[1].spawn();
     let (controller, broker) = (controller.wait_ready(), broker.wait_ready());
     assert_eq!(
         create(&broker.address, vec![topic("before")]),
         [ErrorCode::None]
     );
     controller.kill();
-    copy(&homes[0].data(), &older);
-    let controller = homes[0].start();
+    copy(&node_dirs[0].data(), &older);
+    let controller = node_dirs[0].start();
     let after = (0..5).map(|at| topic(&format!("after{at}"))).collect();
     assert_eq!(create(&broker.address, after), [ErrorCode::None; 5]);
     until("the broker has the records that will be lost", || {
@@ -93,10 +93,10 @@ fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
     broker.kill();
     controller.kill();
 
-    fs::remove_dir_all(homes[0].data()).expect("the newer disk goes");
-    fs::rename(&older, homes[0].data()).expect("the older one comes back");
-    let _controller = homes[0].start();
-    let broker = homes[1].start();
+    fs::remove_dir_all(node_dirs[0].data()).expect("the newer disk goes");
+    fs::rename(&older, node_dirs[0].data()).expect("the older one comes back");
+    let _controller = node_dirs[0].start();
+    let broker = node_dirs[1].start();
     until("the topic that the controller knows has a leader", || {
         leader(&broker.address, "before")
     });
@@ -105,7 +105,7 @@ fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
         create(&broker.address, vec![topic("new")]),
         [ErrorCode::None]
     );
-    let log = homes[1].log();
+    let log = node_dirs[1].log();
     assert!(log.contains("no longer have the metadata records"), "{log}");
     let warning = log.lines().find(|line| line.contains("-stray"));
     let warning = warning.expect("the logs of the lost topics are named");
@@ -115,8 +115,8 @@ fn a_broker_goes_on_with_a_controller_that_has_an_older_log() {
 
 #[test]
 fn a_request_that_is_too_large_for_the_metadata_log_is_refused_to_its_client_alone() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let epoch = describe(&node.address).leader_epoch;
     let throttled: Vec<String> = (0..4000).map(|at| format!("{at}:1")).collect();
     let throttled = throttled.join(",");

@@ -4,7 +4,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 
 /// The batch size limit. Batches of 200-byte records exceed it.
@@ -41,8 +41,8 @@ fn typed(node: &Node, topic: &str, lines: &str) -> (i32, String) {
 
 #[test]
 fn every_record_of_a_batch_that_is_too_large_arrives() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     for topic in ["typed", "measured", "verified"] {
         create(&node, topic);
     }
@@ -65,8 +65,8 @@ fn every_record_of_a_batch_that_is_too_large_arrives() {
 
 #[test]
 fn one_reason_is_printed_once_with_a_count() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     create(&node, "t");
     let console = typed(&node, "t", &format!("{:01000}\n", 0).repeat(300));
     let args = "--topic t --throughput -1 --num-records 300 --record-size 1000";
@@ -88,8 +88,8 @@ fn one_reason_is_printed_once_with_a_count() {
 
 #[test]
 fn a_lost_record_ends_a_tool_with_1() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     create(&node, "t");
     let (status, stderr) = typed(&node, "t", &format!("before\n{:01000}\nafter\n", 0));
     assert_eq!(status, 1, "{stderr}");

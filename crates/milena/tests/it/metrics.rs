@@ -3,14 +3,14 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
-use crate::node::{Home, Node, TIMEOUT};
+use crate::node::{NodeDir, Node, TIMEOUT};
 use crate::tools::tool;
 
 /// The metrics address from the node's log.
-pub fn address(home: &Home) -> String {
+pub fn address(node_dir: &NodeDir) -> String {
     let prefix = "metrics are served on ";
-    home.wait_for_log(prefix);
-    let log = home.log();
+    node_dir.wait_for_log(prefix);
+    let log = node_dir.log();
     let (_, rest) = log.split_once(prefix).expect("it was waited for");
     rest.lines().next().expect("a line").trim().to_owned()
 }
@@ -47,12 +47,12 @@ pub fn produce(node: &Node, count: &str) {
 
 #[test]
 fn a_node_shows_what_it_did() {
-    let home = Home::new().with("metrics.listener", "127.0.0.1:0");
-    let home = home.with("metrics.exclude", "kafka_log_log_*,process_*");
-    let node = home.start();
-    let address = address(&home);
+    let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
+    let node_dir = node_dir.with("metrics.exclude", "kafka_log_log_*,process_*");
+    let node = node_dir.start();
+    let address = address(&node_dir);
     assert_eq!(get(&address, "/live", LOCAL).0, 200);
-    home.within(TIMEOUT, "ready", || get(&address, "/ready", LOCAL).0 == 200);
+    node_dir.within(TIMEOUT, "ready", || get(&address, "/ready", LOCAL).0 == 200);
     produce(&node, "100");
     let (status, page) = get(&address, "/metrics", LOCAL);
     assert_eq!(status, 200);
@@ -77,10 +77,10 @@ fn a_node_shows_what_it_did() {
 
 #[test]
 fn strangers_see_nothing() {
-    let home = Home::new().with("metrics.listener", "127.0.0.1:0");
-    let home = home.with("metrics.password", "sesame");
-    let _node = home.start();
-    let address = address(&home);
+    let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
+    let node_dir = node_dir.with("metrics.password", "sesame");
+    let _node = node_dir.start();
+    let address = address(&node_dir);
     assert_eq!(get(&address, "/metrics", LOCAL).0, 401);
     let shown = |token: &str| format!("{LOCAL}\r\nAuthorization: Bearer {token}");
     assert_eq!(get(&address, "/metrics", &shown("open")).0, 401);
@@ -88,15 +88,15 @@ fn strangers_see_nothing() {
     assert_eq!(get(&address, "/live", LOCAL).0, 200, "without a login");
     let by_service_name = "Host: kafka:9404\r\nAuthorization: Bearer sesame";
     assert_eq!(get(&address, "/metrics", by_service_name).0, 200);
-    assert!(!home.log().contains("sesame"));
+    assert!(!node_dir.log().contains("sesame"));
 }
 
 #[test]
 fn the_host_is_checked_only_for_metrics_on_loopback_without_a_password() {
     for (listener, status) in [("127.0.0.1:0", 421), ("0.0.0.0:0", 200)] {
-        let home = Home::new().with("metrics.listener", listener);
-        let _node = home.start();
-        let bound: SocketAddr = address(&home).parse().expect("an address");
+        let node_dir = NodeDir::new().with("metrics.listener", listener);
+        let _node = node_dir.start();
+        let bound: SocketAddr = address(&node_dir).parse().expect("an address");
         let address = format!("127.0.0.1:{}", bound.port());
         assert_eq!(get(&address, "/metrics", "Host: kafka:9404").0, status);
         assert_eq!(get(&address, "/live", "Host: kafka:9404").0, 200);
@@ -105,9 +105,9 @@ fn the_host_is_checked_only_for_metrics_on_loopback_without_a_password() {
 
 #[test]
 fn idle_connections_do_not_block_the_liveness_probe() {
-    let home = Home::new().with("metrics.listener", "127.0.0.1:0");
-    let _node = home.start();
-    let address = address(&home);
+    let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
+    let _node = node_dir.start();
+    let address = address(&node_dir);
     let connect = |_| TcpStream::connect(&address).expect("it listens");
     let _idle: Vec<TcpStream> = (0..110).map(connect).collect();
     assert_eq!(get(&address, "/live", LOCAL).0, 200);
@@ -116,14 +116,14 @@ fn idle_connections_do_not_block_the_liveness_probe() {
 #[test]
 fn hidden_names_need_the_password() {
     for password in ["", "sesame"] {
-        let home = Home::new().with("metrics.listener", "127.0.0.1:0");
-        let home = home.with("metrics.hide.names", "true");
-        let home = home.with("metrics.password", password);
-        let node = home.start();
+        let node_dir = NodeDir::new().with("metrics.listener", "127.0.0.1:0");
+        let node_dir = node_dir.with("metrics.hide.names", "true");
+        let node_dir = node_dir.with("metrics.password", password);
+        let node = node_dir.start();
         produce(&node, "1");
         let headers = format!("{LOCAL}\r\nAuthorization: Bearer sesame");
         for path in ["/metrics", "/metrics?mbean[]=*:*"] {
-            let (status, page) = get(&address(&home), path, &headers);
+            let (status, page) = get(&address(&node_dir), path, &headers);
             assert_eq!(status, 200);
             assert!(page.to_lowercase().contains("messagesin"), "{page}");
             assert_eq!(page.contains("orders"), !password.is_empty(), "{page}");
@@ -135,10 +135,10 @@ fn hidden_names_need_the_password() {
 fn a_node_starts_without_its_metrics() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("it is bound").port();
-    let home = Home::new().with("metrics.listener", &format!("127.0.0.1:{port}"));
-    let _node = home.start();
-    home.wait_for_log("there are no metrics: metrics.listener=127.0.0.1:");
-    let home = Home::new().with("metrics.listener", "https://127.0.0.1:0");
-    let _node = home.start();
-    home.wait_for_log("there is no certificate that can be used");
+    let node_dir = NodeDir::new().with("metrics.listener", &format!("127.0.0.1:{port}"));
+    let _node = node_dir.start();
+    node_dir.wait_for_log("there are no metrics: metrics.listener=127.0.0.1:");
+    let node_dir = NodeDir::new().with("metrics.listener", "https://127.0.0.1:0");
+    let _node = node_dir.start();
+    node_dir.wait_for_log("there is no certificate that can be used");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::metrics::{LOCAL, address, get, produce};
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::tools::tool;
 
 const RULES: &str = include_str!("../../../../docs/operations/prometheus-rules.yml");
@@ -35,17 +35,17 @@ fn rules_and_dashboard_use_exported_metrics() {
     }
     let bucket = tempfile::tempdir().unwrap();
     let url = format!("file://{}", bucket.path().display());
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("metrics.listener", "127.0.0.1:0")
         .with("remote.storage.backup.interval.ms", "60000")
         .with("remote.storage.url", &url);
-    let node = home.start();
+    let node = node_dir.start();
     produce(&node, "2");
     let read = "--topic orders --group g --from-beginning --max-messages 1";
     let read: Vec<&str> = read.split(' ').collect();
     assert_eq!(tool(&node, "kafka-console-consumer", &read).0, 0);
-    home.within(TIMEOUT, "all metrics are exported", || {
-        let (_, page) = get(&address(&home), "/metrics", LOCAL);
+    node_dir.within(TIMEOUT, "all metrics are exported", || {
+        let (_, page) = get(&address(&node_dir), "/metrics", LOCAL);
         let exported = metric_names(&page);
         let before = used.len();
         used.retain(|name| !exported.contains(name));

@@ -42,7 +42,7 @@ pub fn unread() -> PipeWriter {
 }
 
 /// A node's directory and properties, which persist across restarts.
-pub struct Home {
+pub struct NodeDir {
     /// Shared with its nodes, because a node exits if its directory is removed.
     dir: Arc<TempDir>,
     pub properties: Properties,
@@ -54,21 +54,21 @@ pub struct Home {
     formatted: AtomicU64,
 }
 
-impl Home {
+impl NodeDir {
     /// A formatted directory.
-    pub fn new() -> Home {
-        let home = Home::unformatted();
-        home.format(&Uuid([7; 16]).to_string());
-        home
+    pub fn new() -> NodeDir {
+        let node_dir = NodeDir::unformatted();
+        node_dir.format(&Uuid([7; 16]).to_string());
+        node_dir
     }
 
-    pub fn unformatted() -> Home {
+    pub fn unformatted() -> NodeDir {
         let dir = Arc::new(tempfile::tempdir().expect("a temporary directory"));
         let mut properties = Properties::parse(PROPERTIES.as_bytes()).expect("they are in order");
         let data = dir.path().join("data");
         fs::create_dir(&data).expect("a data directory");
         properties.set("log.dirs", data.display().to_string());
-        Home {
+        NodeDir {
             dir,
             properties,
             namespace: None,
@@ -77,12 +77,12 @@ impl Home {
         }
     }
 
-    pub fn with(mut self, key: &str, value: &str) -> Home {
+    pub fn with(mut self, key: &str, value: &str) -> NodeDir {
         self.properties.set(key, value.to_owned());
         self
     }
 
-    pub fn with_variable(mut self, name: &'static str, value: &str) -> Home {
+    pub fn with_variable(mut self, name: &'static str, value: &str) -> NodeDir {
         self.variables.push((name, value.to_owned()));
         self
     }
@@ -201,7 +201,7 @@ impl Home {
             _dir: self.dir.clone(),
         };
         Starting {
-            home: self,
+            node_dir: self,
             node,
             line: receiver,
         }
@@ -243,7 +243,7 @@ impl Home {
 }
 
 /// A failing test prints the end of each node's log, because the directory is about to be removed.
-impl Drop for Home {
+impl Drop for NodeDir {
     fn drop(&mut self) {
         if thread::panicking() {
             let log = self.log();
@@ -259,7 +259,7 @@ impl Drop for Home {
 
 /// A node that was started and may not serve yet.
 pub struct Starting<'a> {
-    home: &'a Home,
+    node_dir: &'a NodeDir,
     node: Node,
     line: Receiver<String>,
 }
@@ -271,7 +271,7 @@ impl Starting<'_> {
             .split_once("Milena serves on ")
             .and_then(|(_, rest)| rest.split(' ').next());
         let Some(address) = address else {
-            panic!("the node did not start: {line:?}\n{}", self.home.log());
+            panic!("the node did not start: {line:?}\n{}", self.node_dir.log());
         };
         address.clone_into(&mut self.node.address);
         self.node

@@ -18,7 +18,7 @@ use milena_protocol::{
 use milena_records::Codec;
 use milena_testkit::free_ports;
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, batch, produce};
 
 /// INVALID_REQUEST.
@@ -28,8 +28,8 @@ const INVALID: i16 = 42;
 fn a_version_refuses_what_only_later_ones_know() {
     let [port, controller] = free_ports();
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
-    let home = Home::new().with("listeners", &listeners);
-    let node = home.start();
+    let node_dir = NodeDir::new().with("listeners", &listeners);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let by_id = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
@@ -67,8 +67,8 @@ fn a_version_refuses_what_only_later_ones_know() {
 
 #[test]
 fn duplicate_request_entries_get_one_response_entry() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let topic = MetadataRequestTopic {
@@ -131,8 +131,8 @@ fn duplicate_request_entries_get_one_response_entry() {
 
 #[test]
 fn a_resource_that_is_altered_twice_is_altered_by_neither() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     wire.create_topic("u", 1, &[]);
@@ -158,8 +158,8 @@ fn a_resource_that_is_altered_twice_is_altered_by_neither() {
 
 #[test]
 fn a_cursor_that_stands_at_none_of_the_topics_is_refused_for_each() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for (topic_name, partition_index) in [("a", -1), ("c", 0), ("", 0)] {
         let request = DescribeTopicPartitionsRequest {
@@ -180,8 +180,8 @@ fn a_cursor_that_stands_at_none_of_the_topics_is_refused_for_each() {
 
 #[test]
 fn a_response_does_not_wait_for_the_rest_of_the_next_request() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let records = batch(&[&[7; 40_000]], 1_700_000_000_000, Codec::NONE);

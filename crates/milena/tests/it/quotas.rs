@@ -10,7 +10,7 @@ use milena_protocol::{
     DescribeUserScramCredentialsRequest, Str,
 };
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::Wire;
 
 fn set(wire: &mut Wire, kind: &str, name: Option<&str>, key: &str, value: f64, version: i16) {
@@ -91,8 +91,8 @@ fn scram(wire: &mut Wire, users: Option<&[&str]>) -> Vec<Described> {
 
 #[test]
 fn quotas_are_kept_and_described() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     set(
         &mut wire,
@@ -112,7 +112,7 @@ fn quotas_are_kept_and_described() {
         1,
     );
     node.stop();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let all = "client-id=c1 consumer_byte_rate=2048; user=<default> request_percentage=12.5; user=alice producer_byte_rate=1024";
     let cases: [(&[Part], bool, &str); 9] = [
@@ -150,8 +150,8 @@ fn quotas_are_kept_and_described() {
 
 #[test]
 fn scram_credentials_are_kept_and_described() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let upsertion = |name: &str, mechanism, iterations| ScramCredentialUpsertion {
         name: Str::copy(name),
@@ -172,7 +172,7 @@ fn scram_credentials_are_kept_and_described() {
         assert_eq!(wire.call(&request, 0).results[0].error_code, 0);
     }
     node.stop();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let alice = ("alice".to_owned(), 0, vec![(1, 4096), (2, 8192)]);
     let bob = ("bob".to_owned(), 0, vec![(2, 4096)]);

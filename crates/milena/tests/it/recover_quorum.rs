@@ -13,9 +13,9 @@ use milena_records::Codec;
 use milena_testkit::free_ports;
 
 use crate::balance;
-use crate::cluster::{all_caught_up, create, describe, home, static_voters, until};
+use crate::cluster::{all_caught_up, create, describe, node_dir, static_voters, until};
 use crate::lost_metadata::copy;
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 use crate::wire::{Wire, batch};
 
@@ -34,56 +34,56 @@ pub fn milena(args: &[&str]) -> (bool, String) {
 }
 
 /// Writes the node's current properties to a file, and returns its path.
-pub fn properties_file(home: &Home) -> String {
-    let lines = home.properties.iter().map(|(k, v)| format!("{k}={v}\n"));
-    let path = home.path().join("current.properties");
+pub fn properties_file(node_dir: &NodeDir) -> String {
+    let lines = node_dir.properties.iter().map(|(k, v)| format!("{k}={v}\n"));
+    let path = node_dir.path().join("current.properties");
     fs::write(&path, lines.collect::<Vec<_>>().concat()).unwrap();
     path.display().to_string()
 }
 
-fn recover(home: &Home, args: &[&str]) -> (bool, String) {
-    milena(&[&["recover-quorum", "-c", &properties_file(home)], args].concat())
+fn recover(node_dir: &NodeDir, args: &[&str]) -> (bool, String) {
+    milena(&[&["recover-quorum", "-c", &properties_file(node_dir)], args].concat())
 }
 
-fn succeed(home: &Home, args: &[&str]) -> String {
-    let (succeeded, printed) = recover(home, args);
+fn succeed(node_dir: &NodeDir, args: &[&str]) -> String {
+    let (succeeded, printed) = recover(node_dir, args);
     assert!(succeeded, "{printed}");
     printed
 }
 
-fn recover_confirmed(home: &Home) -> String {
-    succeed(home, &["--confirm", &cluster_id()])
+fn recover_confirmed(node_dir: &NodeDir) -> String {
+    succeed(node_dir, &["--confirm", &cluster_id()])
 }
 
 /// Replaces a node's metadata log by the snapshot that a recovery has printed.
-fn install_snapshot(home: &Home, printed: &str) {
+fn install_snapshot(node_dir: &NodeDir, printed: &str) {
     let snapshot = printed
         .lines()
         .find_map(|line| line.strip_prefix("The new snapshot is "));
-    let (snapshot, dir) = (Path::new(snapshot.unwrap()), home.data().join(LOG));
+    let (snapshot, dir) = (Path::new(snapshot.unwrap()), node_dir.data().join(LOG));
     fs::remove_dir_all(&dir).unwrap();
     fs::create_dir(&dir).unwrap();
     fs::copy(snapshot, dir.join(snapshot.file_name().unwrap())).unwrap();
 }
 
-fn member(id: usize, roles: &str, ports: &[u16]) -> Home {
-    let home = home(id, roles, ports)
+fn member(id: usize, roles: &str, ports: &[u16]) -> NodeDir {
+    let node_dir = node_dir(id, roles, ports)
         .with("controller.quorum.voters", &static_voters(ports))
         .with("broker.session.timeout.ms", "3000")
         .with("broker.heartbeat.interval.ms", "500");
-    home.format_with(&cluster_id(), InitialControllers::Unspecified);
-    home
+    node_dir.format_with(&cluster_id(), InitialControllers::Unspecified);
+    node_dir
 }
 
-fn use_controller(home: &mut Home, port: u16) {
-    home.properties.set("controller.quorum.voters", "");
+fn use_controller(node_dir: &mut NodeDir, port: u16) {
+    node_dir.properties.set("controller.quorum.voters", "");
     let address = format!("127.0.0.1:{port}");
-    home.properties
+    node_dir.properties
         .set("controller.quorum.bootstrap.servers", address);
 }
 
-pub fn start_all(homes: &[Home]) -> Vec<Node> {
-    let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
+pub fn start_all(node_dirs: &[NodeDir]) -> Vec<Node> {
+    let starting: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
     starting.into_iter().map(|n| n.wait_ready()).collect()
 }
 
@@ -124,32 +124,32 @@ fn producer_id(node: &Node) -> i64 {
 fn the_last_voter_recovers_and_a_former_voter_returns_as_an_observer() {
     let ports = free_ports::<3>();
     let roles = ["broker,controller", "controller", "controller"];
-    let mut homes = [1, 2, 3].map(|id| member(id, roles[id - 1], &ports));
-    let nodes = start_all(&homes);
+    let mut node_dirs = [1, 2, 3].map(|id| member(id, roles[id - 1], &ports));
+    let nodes = start_all(&node_dirs);
     assert_eq!(create(&nodes[0].address, "t"), 0);
     assert_eq!(write(&nodes[0], "t"), 0);
-    let (succeeded, printed) = recover(&homes[0], &["--dry-run"]);
+    let (succeeded, printed) = recover(&node_dirs[0], &["--dry-run"]);
     assert!(!succeeded && printed.contains("stop the node"), "{printed}");
     nodes.into_iter().for_each(Node::kill);
 
-    let (succeeded, printed) = recover(&homes[0], &["--dry-run"]);
+    let (succeeded, printed) = recover(&node_dirs[0], &["--dry-run"]);
     assert!(succeeded && printed.contains("End offset:"), "{printed}");
-    use_controller(&mut homes[0], ports[0]);
+    use_controller(&mut node_dirs[0], ports[0]);
     for args in [&[][..], &["--confirm", "another"]] {
-        let (succeeded, printed) = recover(&homes[0], args);
+        let (succeeded, printed) = recover(&node_dirs[0], args);
         assert!(!succeeded && printed.contains("Nothing was changed"));
     }
-    recover_confirmed(&homes[0]);
-    let node = homes[0].start();
+    recover_confirmed(&node_dirs[0]);
+    let node = node_dirs[0].start();
     assert_eq!(write(&node, "t"), 1);
 
     // Node 2 returns unchanged, and node 3 as the command advises.
-    fs::remove_dir_all(homes[2].data().join(LOG)).unwrap();
-    use_controller(&mut homes[2], ports[0]);
-    let _returned = start_all(&homes[1..]);
+    fs::remove_dir_all(node_dirs[2].data().join(LOG)).unwrap();
+    use_controller(&mut node_dirs[2], ports[0]);
+    let _returned = start_all(&node_dirs[1..]);
     let quorum = until("all nodes follow", || all_caught_up(&node.address, 3));
     assert_eq!((quorum.leader_id, quorum.current_voters.len()), (1, 1));
-    let file = properties_file(&homes[2]);
+    let file = properties_file(&node_dirs[2]);
     let add = ["--command-config", &file, "add-controller"];
     let (status, _, errors) = tool(&node, "kafka-metadata-quorum", &add);
     assert_eq!(status, 0, "{errors}");
@@ -165,7 +165,7 @@ fn an_old_copy_from_a_broker_restored_at_another_address_loses_no_records() {
     let topic = ["--create", "--topic", "t", "--replica-assignment", "2:3"];
     assert_eq!(tool(&nodes[0], "kafka-topics", &topic).0, 0);
     assert_eq!(write(&nodes[0], "t"), 0);
-    let mut restored = home(1, "controller", &ports[1..]);
+    let mut restored = node_dir(1, "controller", &ports[1..]);
     use_controller(&mut restored, ports[1]);
     restored.format_with(&cluster_id(), InitialControllers::None);
     copy(&brokers[0].data().join(LOG), &restored.data().join(LOG));
@@ -249,36 +249,36 @@ fn a_broker_that_kept_running_stops_instead_of_following_older_metadata() {
 fn a_majority_of_former_voters_stops_leading_when_a_recovered_broker_contacts_it() {
     let [first, second, third, moved] = free_ports();
     let ports = [first, second, third];
-    let mut homes =
+    let mut node_dirs =
         [1, 2, 3, 4].map(|id| member(id, if id < 4 { "controller" } else { "broker" }, &ports));
-    let nodes = start_all(&homes);
+    let nodes = start_all(&node_dirs);
     assert_eq!(create(&nodes[3].address, "t"), 0);
     assert_eq!(write(&nodes[3], "t"), 0);
     nodes.into_iter().for_each(Node::kill);
 
-    homes[0]
+    node_dirs[0]
         .properties
         .set("listeners", format!("CONTROLLER://127.0.0.1:{moved}"));
-    use_controller(&mut homes[0], moved);
-    install_snapshot(&homes[3], &recover_confirmed(&homes[0]));
-    use_controller(&mut homes[3], moved);
+    use_controller(&mut node_dirs[0], moved);
+    install_snapshot(&node_dirs[3], &recover_confirmed(&node_dirs[0]));
+    use_controller(&mut node_dirs[3], moved);
     let all = [second, third, moved].map(|port| format!("127.0.0.1:{port}"));
-    homes[3]
+    node_dirs[3]
         .properties
         .set("controller.quorum.bootstrap.servers", all.join(","));
 
     // The former voters cannot reach the recovered controller, so they elect a leader.
-    let former = start_all(&homes[1..3]);
+    let former = start_all(&node_dirs[1..3]);
     let leads = |address: &String| describe(address).error_code == 0;
     until("a former voter leads", || {
         all[..2].iter().any(leads).then_some(())
     });
-    let broker = homes[3].spawn();
-    for home in &homes[1..3] {
-        home.wait_for_log("the quorum was recovered with recover-quorum");
+    let broker = node_dirs[3].spawn();
+    for node_dir in &node_dirs[1..3] {
+        node_dir.wait_for_log("the quorum was recovered with recover-quorum");
     }
     assert!(!all[..2].iter().any(leads));
-    let _controller = homes[0].start();
+    let _controller = node_dirs[0].start();
     let broker = broker.wait_ready();
     assert_eq!(write(&broker, "t"), 1);
     assert!(!all[..2].iter().any(leads));
@@ -288,16 +288,16 @@ fn a_majority_of_former_voters_stops_leading_when_a_recovered_broker_contacts_it
 #[test]
 fn topics_and_replicas_that_the_metadata_lacks_are_served_again() {
     let ports = free_ports::<1>();
-    let mut homes =
+    let mut node_dirs =
         [1, 2, 3].map(|id| member(id, if id == 1 { "controller" } else { "broker" }, &ports));
-    let mut nodes = start_all(&homes[..2]);
+    let mut nodes = start_all(&node_dirs[..2]);
     assert_eq!(create(&nodes[1].address, "moved"), 0);
     assert_eq!(write(&nodes[1], "moved"), 0);
-    let backup = homes[0].path().join("backup");
-    copy(&homes[0].data().join(LOG), &backup);
+    let backup = node_dirs[0].path().join("backup");
+    copy(&node_dirs[0].data().join(LOG), &backup);
 
     // The backup knows neither broker 3, nor the move to it, nor the second topic.
-    nodes.push(homes[2].start());
+    nodes.push(node_dirs[2].start());
     balance::run(&nodes[1], "decommission --broker 2 --execute --no-wait");
     balance::run(
         &nodes[2],
@@ -308,34 +308,34 @@ fn topics_and_replicas_that_the_metadata_lacks_are_served_again() {
         (1, 0)
     );
     nodes.into_iter().rev().for_each(Node::stop);
-    fs::remove_dir_all(homes[0].data().join(LOG)).unwrap();
-    copy(&backup, &homes[0].data().join(LOG));
-    homes
+    fs::remove_dir_all(node_dirs[0].data().join(LOG)).unwrap();
+    copy(&backup, &node_dirs[0].data().join(LOG));
+    node_dirs
         .iter_mut()
-        .for_each(|home| use_controller(home, ports[0]));
+        .for_each(|node_dir| use_controller(node_dir, ports[0]));
 
     // Without the lists, broker 3 sets both logs aside.
-    recover_confirmed(&homes[0]);
-    let nodes = start_all(&homes);
-    let (succeeded, printed) = recover(&homes[2], &["--list-logs"]);
+    recover_confirmed(&node_dirs[0]);
+    let nodes = start_all(&node_dirs);
+    let (succeeded, printed) = recover(&node_dirs[2], &["--list-logs"]);
     assert!(!succeeded && printed.contains("stop the node"), "{printed}");
     nodes.into_iter().rev().for_each(Node::stop);
-    assert!(!homes[2].data().join("late-0").exists());
+    assert!(!node_dirs[2].data().join("late-0").exists());
 
     for topic in ["moved", "late"] {
-        assert!(succeed(&homes[2], &["--restore-strays", topic]).contains("Restored"));
+        assert!(succeed(&node_dirs[2], &["--restore-strays", topic]).contains("Restored"));
     }
-    let lists = [&homes[1], &homes[2]].map(|home| {
-        let path = home.path().join("logs.txt");
-        fs::write(&path, succeed(home, &["--list-logs"])).unwrap();
+    let lists = [&node_dirs[1], &node_dirs[2]].map(|node_dir| {
+        let path = node_dir.path().join("logs.txt");
+        fs::write(&path, succeed(node_dir, &["--list-logs"])).unwrap();
         path.display().to_string()
     });
     let printed = succeed(
-        &homes[0],
+        &node_dirs[0],
         &["--logs", &lists.join(","), "--confirm", &cluster_id()],
     );
     assert!(printed.contains("Topic late is added"), "{printed}");
-    let nodes = start_all(&homes);
+    let nodes = start_all(&node_dirs);
     assert_eq!(partition(&nodes[2], "moved", 2).leader_id, 3);
     assert_eq!(
         (write(&nodes[2], "moved"), write(&nodes[2], "late")),
@@ -346,15 +346,15 @@ fn topics_and_replicas_that_the_metadata_lacks_are_served_again() {
 #[test]
 fn the_only_controller_reports_a_missing_metadata_log() {
     let ports = free_ports::<1>();
-    let mut home = member(1, "broker,controller", &ports);
+    let mut node_dir = member(1, "broker,controller", &ports);
     let address = format!("127.0.0.1:{}", ports[0]);
-    home.properties
+    node_dir.properties
         .set("controller.quorum.bootstrap.servers", address);
-    home.start().stop();
-    fs::remove_dir_all(home.data().join(LOG)).unwrap();
-    let with_static_quorum = home.refusal();
-    use_controller(&mut home, ports[0]);
-    for printed in [with_static_quorum, home.refusal(), recover(&home, &[]).1] {
+    node_dir.start().stop();
+    fs::remove_dir_all(node_dir.data().join(LOG)).unwrap();
+    let with_static_quorum = node_dir.refusal();
+    use_controller(&mut node_dir, ports[0]);
+    for printed in [with_static_quorum, node_dir.refusal(), recover(&node_dir, &[]).1] {
         assert!(printed.contains("is missing or empty"), "{printed}");
     }
 }

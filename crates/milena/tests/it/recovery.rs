@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use milena_protocol::MetadataRequest;
 use milena_records::Codec;
 
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::wire::{Wire, batch};
 
 const NOW: i64 = 1_700_000_000_000;
@@ -49,15 +49,15 @@ fn a_torn_segment_is_cut_back_to_what_was_acknowledged() {
         vec![0; 4096],
     ];
     for tail in &tails {
-        let home = Home::new();
-        let node = home.start();
+        let node_dir = NodeDir::new();
+        let node = node_dir.start();
         fill(&mut Wire::connect(&node.address));
         node.kill();
-        let segment = home.partition_file("kept", ".log");
+        let segment = node_dir.partition_file("kept", ".log");
         let before = fs::metadata(&segment).unwrap().len();
         let mut file = OpenOptions::new().append(true).open(&segment).unwrap();
         file.write_all(tail).unwrap();
-        let node = home.start();
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         assert_eq!(wire.log_end("kept"), 40);
         assert_eq!(fs::metadata(&segment).unwrap().len(), before);
@@ -72,17 +72,17 @@ fn lost_indexes_are_made_again() {
     let mut cases = 0;
     for clean in [true, false] {
         for ending in [".index", ".timeindex"] {
-            let home = Home::new();
-            let node = home.start();
+            let node_dir = NodeDir::new();
+            let node = node_dir.start();
             fill(&mut Wire::connect(&node.address));
             if clean {
                 node.stop();
             } else {
                 node.kill();
             }
-            let index = home.partition_file("kept", ending);
+            let index = node_dir.partition_file("kept", ending);
             fs::remove_file(&index).unwrap();
-            let node = home.start();
+            let node = node_dir.start();
             assert_whole(&mut Wire::connect(&node.address));
             node.stop();
             assert!(
@@ -99,14 +99,14 @@ fn lost_indexes_are_made_again() {
 /// nothing.
 #[test]
 fn logs_that_are_not_yet_opened_survive_later_events() {
-    let home = Home::new();
+    let node_dir = NodeDir::new();
     let topics = ["first", "second", "third"];
     let mut ends = [0; 3];
     let mut lives = 0;
     for (clean, waits) in [(true, false), (false, false), (true, true), (false, true)] {
         for index in 0..topics.len() {
-            let logged = home.log().len();
-            let node = home.start();
+            let logged = node_dir.log().len();
+            let node = node_dir.start();
             let mut wire = Wire::connect(&node.address);
             if lives == 0 {
                 for topic in topics {
@@ -117,8 +117,8 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
             assert_eq!((response.error_code, response.base_offset), (0, ends[index]));
             ends[index] += 1;
             if waits {
-                let is_open = || home.log()[logged..].contains("all logs are open");
-                home.within(TIMEOUT, "the rest is opened", is_open);
+                let is_open = || node_dir.log()[logged..].contains("all logs are open");
+                node_dir.within(TIMEOUT, "the rest is opened", is_open);
             }
             if clean {
                 node.stop();
@@ -128,7 +128,7 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
             lives += 1;
         }
     }
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(topics.map(|topic| wire.log_end(topic)), ends);
     println!("recovery: {lives} lives of a node with logs that were not asked for");
@@ -138,18 +138,18 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
 /// The log of an earlier topic with the same name is set aside even if it is opened lazily.
 #[test]
 fn the_log_of_another_topic_is_no_topics_log() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     fill(&mut Wire::connect(&node.address));
     node.stop();
-    let identity = home.partition_file("kept", "partition.metadata");
+    let identity = node_dir.partition_file("kept", "partition.metadata");
     fs::write(&identity, "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAKg").unwrap();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    home.within(TIMEOUT, "the partition has a log of its own", || {
+    node_dir.within(TIMEOUT, "the partition has a log of its own", || {
         wire.list_offset("kept", 0, -1) == (0, -1, 0)
     });
-    let mut dirs = fs::read_dir(home.data()).unwrap();
+    let mut dirs = fs::read_dir(node_dir.data()).unwrap();
     let is_stray = |name: &str| name.starts_with("kept-0.") && name.ends_with("-stray");
     assert!(dirs.any(|dir| is_stray(&dir.unwrap().file_name().to_string_lossy())));
     node.stop();
@@ -157,9 +157,9 @@ fn the_log_of_another_topic_is_no_topics_log() {
 
 #[test]
 fn topics_and_configs_outlive_a_kill() {
-    let home = Home::new();
+    let node_dir = NodeDir::new();
     for round in 0..3 {
-        let node = home.start();
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         for earlier in 0..round {
             assert_eq!(wire.log_end(&format!("round-{earlier}")), 1);
@@ -179,13 +179,13 @@ fn early_clients_wait_until_the_broker_is_one() {
     let port = listener.local_addr().unwrap().port();
     drop(listener);
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0");
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("listeners", &listeners)
         .with("broker.session.timeout.ms", "1000")
         .with("broker.heartbeat.interval.ms", "200");
-    home.start().kill();
+    node_dir.start().kill();
     // The controller fences the killed broker before it accepts the new registration.
-    let starting = home.spawn();
+    let starting = node_dir.spawn();
     let address = format!("127.0.0.1:{port}");
     let deadline = Instant::now() + TIMEOUT;
     while TcpStream::connect(&address).is_err() {

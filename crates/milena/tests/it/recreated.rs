@@ -9,7 +9,7 @@ use milena_protocol::{CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsReq
 use milena_records::Codec;
 
 use crate::cluster::until;
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::replication::cluster::Cluster;
 use crate::wire::{Wire, batch};
 
@@ -59,27 +59,27 @@ fn extent(wire: &mut Wire) -> (i64, i64) {
 /// Checkpoints are written every minute. Until then, they refer to the deleted topic.
 #[test]
 fn a_kill_soon_after_a_topic_is_recreated_loses_no_records() {
-    let home = Home::new().with("log.flush.start.offset.checkpoint.interval.ms", "50");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("log.flush.start.offset.checkpoint.interval.ms", "50");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic(TOPIC, 1, &[]);
     write(&mut wire, 10);
     trim(&mut wire, 6);
-    let starts = home.data().join(STARTS);
-    home.within(TIMEOUT, "the start is noted", || {
+    let starts = node_dir.data().join(STARTS);
+    node_dir.within(TIMEOUT, "the start is noted", || {
         fs::read_to_string(&starts).is_ok_and(|text| text.contains("again 0 6"))
     });
     node.kill();
 
-    let home = home.with("log.flush.start.offset.checkpoint.interval.ms", "3600000");
-    let node = home.start();
+    let node_dir = node_dir.with("log.flush.start.offset.checkpoint.interval.ms", "3600000");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert_eq!(extent(&mut wire), (6, 10));
     delete(&mut wire);
     wire.create_topic(TOPIC, 1, &[]);
     write(&mut wire, 3);
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     assert_eq!(extent(&mut Wire::connect(&node.address)), (0, 3));
 }
 
@@ -119,6 +119,6 @@ fn a_replica_that_missed_it_all_begins_the_new_log_at_0() {
         client.leader(TOPIC, 0).filter(|(leader, _)| *leader == 2)
     });
     assert_eq!(extent(&mut Wire::connect(&leader.1)), (0, 8));
-    let log = cluster.homes[1].log();
+    let log = cluster.node_dirs[1].log();
     assert!(log.contains("were set aside"), "{log}");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use milena_base::Uuid;
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::Wire;
 
 fn assert_contains(output: &str, words: &[&str]) {
@@ -20,21 +20,21 @@ fn a_port_in_use_is_named() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = taken.local_addr().expect("an address").port();
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:0");
-    let home = Home::new().with("listeners", &listeners);
+    let node_dir = NodeDir::new().with("listeners", &listeners);
     assert_contains(
-        &home.refusal(),
+        &node_dir.refusal(),
         &["PLAINTEXT", &format!("127.0.0.1:{port}")],
     );
     drop(taken);
     // The failed start left nothing that blocks the next one.
     let listeners = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0";
-    home.with("listeners", listeners).start().stop();
+    node_dir.with("listeners", listeners).start().stop();
     println!("refusals: 1 port");
 }
 
 #[test]
 fn foreign_directories_are_named_in_the_error() {
-    let unformatted = Home::unformatted();
+    let unformatted = NodeDir::unformatted();
     let data = unformatted.data().display().to_string();
     assert_contains(&unformatted.refusal(), &[&data, "format"]);
     assert_eq!(
@@ -43,13 +43,13 @@ fn foreign_directories_are_named_in_the_error() {
         "the lock alone"
     );
 
-    let other_node = Home::new().with("node.id", "2");
+    let other_node = NodeDir::new().with("node.id", "2");
     assert_contains(
         &other_node.refusal(),
         &["meta.properties", "node 1", "node.id is 2"],
     );
 
-    let mut split = Home::new();
+    let mut split = NodeDir::new();
     let second = split.path().join("second");
     fs::create_dir(&second).unwrap();
     let first = split.data().display().to_string();
@@ -64,7 +64,7 @@ fn foreign_directories_are_named_in_the_error() {
     let output = split.refusal();
     assert_contains(&output, &["meta.properties", &ids[0], &ids[1]]);
 
-    let broken = Home::new();
+    let broken = NodeDir::new();
     fs::write(
         broken.data().join("meta.properties"),
         b"version=1\nnode.id=one\n",
@@ -72,7 +72,7 @@ fn foreign_directories_are_named_in_the_error() {
     .unwrap();
     assert_contains(&broken.refusal(), &["meta.properties"]);
 
-    let file = Home::new();
+    let file = NodeDir::new();
     let no_dir = file.path().join("file");
     fs::write(&no_dir, b"").unwrap();
     let file = file.with("log.dirs", &no_dir.display().to_string());
@@ -82,11 +82,11 @@ fn foreign_directories_are_named_in_the_error() {
 
 #[test]
 fn a_second_process_on_the_same_directory_is_refused() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     assert_contains(
-        &home.refusal(),
-        &[&home.data().display().to_string(), ".lock"],
+        &node_dir.refusal(),
+        &[&node_dir.data().display().to_string(), ".lock"],
     );
     assert!(
         Wire::connect(&node.address).is_served(),
@@ -94,7 +94,7 @@ fn a_second_process_on_the_same_directory_is_refused() {
     );
     node.kill();
     // The lock is released when its process exits.
-    home.start().stop();
+    node_dir.start().stop();
     println!("refusals: 1 lock");
 }
 
@@ -123,13 +123,13 @@ fn bad_values_and_keys_that_are_not_built_are_named() {
         ("client.quota.callback.class", "com.example.Quotas"),
     ];
     for (key, value) in cases {
-        let output = Home::new().with(key, value).refusal();
+        let output = NodeDir::new().with(key, value).refusal();
         assert_contains(&output, &[key]);
     }
     // An unknown key causes only a warning.
-    let home = Home::new().with("no.such.key", "1");
-    home.start().stop();
-    assert_contains(&home.log(), &["no.such.key"]);
+    let node_dir = NodeDir::new().with("no.such.key", "1");
+    node_dir.start().stop();
+    assert_contains(&node_dir.log(), &["no.such.key"]);
     println!("refusals: {} values", cases.len());
 }
 

@@ -11,7 +11,7 @@ use milena_protocol::{DeleteRecordsRequest, DescribeProducersRequest, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 
 use crate::cluster::until;
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
@@ -30,9 +30,9 @@ const TIERED: [(&str, &str); 4] = [
     ("local.retention.bytes", "1"),
 ];
 
-fn with_store(home: Home, store: &Path) -> Home {
+fn with_store(node_dir: NodeDir, store: &Path) -> NodeDir {
     fs::create_dir_all(store).expect("a directory");
-    home.with("remote.storage.url", &format!("file://{}", store.display()))
+    node_dir.with("remote.storage.url", &format!("file://{}", store.display()))
         .with("remote.log.manager.task.interval.ms", "50")
         .with("rlmm.config.remote.log.metadata.topic.num.partitions", "1")
         .with("log.retention.check.interval.ms", "50")
@@ -42,13 +42,13 @@ fn with_store(home: Home, store: &Path) -> Home {
         .with("share.coordinator.state.topic.num.partitions", "1")
 }
 
-fn tiered(home: Home) -> Home {
-    let store = home.path().join("store");
-    with_store(home, &store)
+fn tiered(node_dir: NodeDir) -> NodeDir {
+    let store = node_dir.path().join("store");
+    with_store(node_dir, &store)
 }
 
-fn start(home: &Home) -> (Node, Wire) {
-    let node = home.start();
+fn start(node_dir: &NodeDir) -> (Node, Wire) {
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic(TOPIC, 1, &TIERED);
     (node, wire)
@@ -131,8 +131,8 @@ fn objects(dir: &Path, suffix: &str) -> Vec<PathBuf> {
 
 #[test]
 fn a_consumer_reads_from_the_start_after_local_deletion_and_restarts() {
-    let home = tiered(Home::new());
-    let (node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (node, mut wire) = start(&node_dir);
     let written = write_offloaded(&mut wire);
     assert_eq!(consume(&mut wire, 0), written);
     let mut request = fetch_request(&mut wire, TOPIC, 1, 0);
@@ -142,17 +142,17 @@ fn a_consumer_reads_from_the_start_after_local_deletion_and_restarts() {
     });
     assert_eq!(one, [value(1)]);
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     assert_eq!(consume(&mut Wire::connect(&node.address), 0), written);
     node.stop();
-    let checkpoint = fs::read_to_string(home.data().join("log-start-offset-checkpoint")).unwrap();
+    let checkpoint = fs::read_to_string(node_dir.data().join("log-start-offset-checkpoint")).unwrap();
     assert!(checkpoint.contains("tiered 0 0\n"), "{checkpoint}");
 }
 
 #[test]
 fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
-    let home = tiered(Home::new());
-    let (_node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (_node, mut wire) = start(&node_dir);
     let written = write_offloaded(&mut wire);
     let topics = [TOPIC, "also-tiered", "broken", "local"];
     for (topic, configs) in topics[1..].iter().zip([&TIERED[..], &TIERED, &[]]) {
@@ -164,7 +164,7 @@ fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
             (configs.is_empty() || wire.list_offset(topic, 0, -4).2 >= 20).then_some(())
         });
     }
-    let mut broken = objects(&home.path().join("store"), ".log");
+    let mut broken = objects(&node_dir.path().join("store"), ".log");
     broken.retain(|path| path.to_string_lossy().contains("/broken-"));
     broken
         .iter()
@@ -217,33 +217,33 @@ fn a_session_reads_remote_and_local_partitions_although_one_of_them_fails() {
 
 #[test]
 fn a_broker_without_remote_storage_refuses_remote_reads_and_loses_nothing() {
-    let mut home = tiered(Home::new());
-    let (node, mut wire) = start(&home);
+    let mut node_dir = tiered(NodeDir::new());
+    let (node, mut wire) = start(&node_dir);
     let written = write_offloaded(&mut wire);
     node.stop();
-    let with_store = home.properties.clone();
-    home.properties = Home::unformatted()
-        .with("log.dirs", &home.data().display().to_string())
+    let with_store = node_dir.properties.clone();
+    node_dir.properties = NodeDir::unformatted()
+        .with("log.dirs", &node_dir.data().display().to_string())
         .properties
         .clone();
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.wait_for_leaders(TOPIC, 1);
     assert_eq!(
         fetch(&mut wire, 0, 0).error_code,
         ErrorCode::KafkaStorageError.code()
     );
-    home.wait_for_log("this broker has no remote storage");
+    node_dir.wait_for_log("this broker has no remote storage");
     node.stop();
-    home.properties = with_store;
-    let node = home.start();
+    node_dir.properties = with_store;
+    let node = node_dir.start();
     assert_eq!(consume(&mut Wire::connect(&node.address), 0), written);
 }
 
 #[test]
 fn aborted_records_are_hidden_wherever_their_marker_is() {
-    let home = tiered(Home::new());
-    let (node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (node, mut wire) = start(&node_dir);
     let mut producer = Producer::start(&node, "writer", NEW, 60_000);
     let mut committed = Vec::new();
     for transaction in 0..6 {
@@ -262,8 +262,8 @@ fn aborted_records_are_hidden_wherever_their_marker_is() {
 
 #[test]
 fn list_offsets_searches_remote_storage() {
-    let home = tiered(Home::new());
-    let (_node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (_node, mut wire) = start(&node_dir);
     let first = now_ms() - 60_000;
     write(
         &mut wire,
@@ -283,8 +283,8 @@ fn list_offsets_searches_remote_storage() {
 
 #[test]
 fn a_share_group_starts_by_duration_and_reads_remote_records() {
-    let home = tiered(Home::new());
-    let (node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (node, mut wire) = start(&node_dir);
     let now = now_ms();
     write(
         &mut wire,
@@ -318,8 +318,8 @@ fn a_share_group_starts_by_duration_and_reads_remote_records() {
 
 #[test]
 fn a_dead_letter_copies_a_remote_record() {
-    let home = tiered(Home::new());
-    let (node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (node, mut wire) = start(&node_dir);
     write_offloaded(&mut wire);
     wire.create_topic(
         "dlq.tiered",
@@ -355,8 +355,8 @@ fn a_dead_letter_copies_a_remote_record() {
 
 #[test]
 fn deleted_remote_records_are_out_of_range_and_the_rest_stays_readable() {
-    let home = tiered(Home::new());
-    let (_node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (_node, mut wire) = start(&node_dir);
     let written = write_offloaded(&mut wire);
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
@@ -382,10 +382,10 @@ fn deleted_remote_records_are_out_of_range_and_the_rest_stays_readable() {
 
 #[test]
 fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
-    let home = tiered(Home::new()).with("metrics.listener", "127.0.0.1:0");
-    let (_node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new()).with("metrics.listener", "127.0.0.1:0");
+    let (_node, mut wire) = start(&node_dir);
     write_offloaded(&mut wire);
-    let objects = objects(&home.path().join("store"), ".log");
+    let objects = objects(&node_dir.path().join("store"), ".log");
     let mut bytes = fs::read(&objects[0]).unwrap();
     bytes[100] ^= 1;
     fs::write(&objects[0], bytes).unwrap();
@@ -404,7 +404,7 @@ fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
         });
         assert_eq!(data.error_code, code.code());
     }
-    let (_, page) = metrics::get(&metrics::address(&home), "/metrics", metrics::LOCAL);
+    let (_, page) = metrics::get(&metrics::address(&node_dir), "/metrics", metrics::LOCAL);
     let count = |series: &str| {
         let value = page.lines().find_map(|line| line.strip_prefix(series));
         value.expect(series).trim().parse::<f64>().unwrap()
@@ -418,10 +418,10 @@ fn a_corrupt_or_missing_object_is_an_error_that_resets_no_consumer() {
 
 #[test]
 fn a_spent_fetch_quota_gives_empty_responses() {
-    let home = tiered(Home::new())
+    let node_dir = tiered(NodeDir::new())
         .with("remote.log.manager.fetch.max.bytes.per.second", "1")
         .with("remote.log.manager.fetch.quota.window.size.seconds", "10");
-    let (_node, mut wire) = start(&home);
+    let (_node, mut wire) = start(&node_dir);
     write_offloaded(&mut wire);
     until("records", || values(&fetch(&mut wire, 0, 0)).pop());
     let throttled = fetch(&mut wire, 0, 0);
@@ -430,8 +430,8 @@ fn a_spent_fetch_quota_gives_empty_responses() {
 
 #[test]
 fn a_tiered_topic_cannot_be_compacted_and_loses_its_remote_part_only_on_request() {
-    let home = tiered(Home::new());
-    let (_node, mut wire) = start(&home);
+    let node_dir = tiered(NodeDir::new());
+    let (_node, mut wire) = start(&node_dir);
     write_offloaded(&mut wire);
     let mut alter = |key, value| wire.alter_config(TOPIC_RESOURCE, TOPIC, key, Some(value)).0;
     assert_eq!(
@@ -455,10 +455,10 @@ fn a_tiered_topic_cannot_be_compacted_and_loses_its_remote_part_only_on_request(
 
 #[test]
 fn a_move_between_directories_keeps_the_remote_part() {
-    let home = tiered(log_dirs::two_dirs());
-    let (node, mut wire) = start(&home);
+    let node_dir = tiered(log_dirs::two_dirs());
+    let (node, mut wire) = start(&node_dir);
     let written = write_offloaded(&mut wire);
-    for dir in [log_dirs::second(&home), home.data()] {
+    for dir in [log_dirs::second(&node_dir), node_dir.data()] {
         assert_eq!(log_dirs::alter(&node.address, TOPIC, 0, &dir), 0);
         until("the move", || {
             log_dirs::is_in_service(&node.address, TOPIC, &dir)
@@ -466,15 +466,15 @@ fn a_move_between_directories_keeps_the_remote_part() {
         assert_eq!(consume(&mut wire, 0), written);
     }
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     assert_eq!(consume(&mut Wire::connect(&node.address), 0), written);
 }
 
 /// A follower that missed the whole log starts from remote storage, and then leads with the producer's state.
 fn follower_starts_from_remote_storage(skips_uploaded: &str, local_retention_bytes: &str) {
     let store = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
-        with_store(home, store.path())
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        with_store(node_dir, store.path())
             .with("follower.fetch.last.tiered.offset.enable", skips_uploaded)
     });
     let client = cluster.client();
@@ -511,7 +511,7 @@ fn follower_starts_from_remote_storage(skips_uploaded: &str, local_retention_byt
         (wire.list_offset(TOPIC, 0, -6).2 >= 55).then_some(())
     });
     cluster.restart(2);
-    cluster.homes[1].wait_for_log("started the follower from remote storage");
+    cluster.node_dirs[1].wait_for_log("started the follower from remote storage");
     until("the follower is in sync", || client.all_in_sync(TOPIC));
     cluster.stop(1);
     let mut wire = Wire::connect(&cluster.node(2).address);

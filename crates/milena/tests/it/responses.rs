@@ -12,7 +12,7 @@ use milena_protocol::{
     SaslHandshakeRequest, Str,
 };
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::Wire;
 
 /// Enough topics that some would be missed if responses preceded the metadata update.
@@ -20,8 +20,8 @@ const TOPICS: usize = 100;
 
 #[test]
 fn a_client_finds_what_it_created_with_its_next_request() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for topic in (0..TOPICS).map(|at| Str::from(format!("topic-{at}"))) {
         let create = CreateTopicsRequest {
@@ -51,7 +51,7 @@ fn a_client_finds_what_it_created_with_its_next_request() {
             ..DeleteTopicsRequest::default()
         };
         let Some(response) = wire.try_call(&delete, 6) else {
-            panic!("{topic}: {}", home.log())
+            panic!("{topic}: {}", node_dir.log())
         };
         assert_eq!(response.responses[0].error_code, 0);
         let gone = ErrorCode::UnknownTopicOrPartition.code();
@@ -62,7 +62,7 @@ fn a_client_finds_what_it_created_with_its_next_request() {
 
 #[test]
 fn disabled_security_features_return_errors() {
-    let node = Home::new().start();
+    let node = NodeDir::new().start();
     let mut wire = Wire::connect(&node.address);
     let off = ErrorCode::SecurityDisabled.code();
     let response = wire.call(&DescribeAclsRequest::default(), 3);

@@ -15,8 +15,8 @@ use milena_protocol::{FindCoordinatorRequest, OffsetCommitRequest, Records, Str}
 use milena_records::{BatchBuilder, Codec, Limits, NewRecord, batches};
 use milena_testkit::free_ports;
 
-use crate::cluster::{home, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, until};
+use crate::node::{NodeDir, Node};
 use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::replication::cluster::{Client, Cluster};
 use crate::replication::network::Network;
@@ -34,8 +34,8 @@ const TIERED: [(&str, &str); 3] = [
 const COMPACTED: [(&str, &str); 1] = [("cleanup.policy", "compact")];
 const LATEST_TIERED: i64 = -5;
 
-pub fn with_backups(home: Home, bucket: &Path) -> Home {
-    home.with(
+pub fn with_backups(node_dir: NodeDir, bucket: &Path) -> NodeDir {
+    node_dir.with(
         "remote.storage.url",
         &format!("file://{}", bucket.display()),
     )
@@ -50,22 +50,22 @@ pub fn with_backups(home: Home, bucket: &Path) -> Home {
 }
 
 /// The only voter of a restored cluster needs a fixed port.
-pub fn empty_node(bucket: &Path) -> Home {
-    with_backups(home(1, "broker,controller", &free_ports::<1>()), bucket)
+pub fn empty_node(bucket: &Path) -> NodeDir {
+    with_backups(node_dir(1, "broker,controller", &free_ports::<1>()), bucket)
 }
 
-pub fn restore(home: &Home, args: &[&str]) -> (bool, String) {
-    milena(&[&["restore", "-c", &properties_file(home)], args].concat())
+pub fn restore(node_dir: &NodeDir, args: &[&str]) -> (bool, String) {
+    milena(&[&["restore", "-c", &properties_file(node_dir)], args].concat())
 }
 
-pub fn restored(home: &Home, args: &[&str]) -> String {
-    let (succeeded, printed) = restore(home, args);
+pub fn restored(node_dir: &NodeDir, args: &[&str]) -> String {
+    let (succeeded, printed) = restore(node_dir, args);
     assert!(succeeded, "{printed}");
     printed
 }
 
-pub fn refused(home: &Home, args: &[&str], reason: &str) {
-    let (succeeded, printed) = restore(home, args);
+pub fn refused(node_dir: &NodeDir, args: &[&str], reason: &str) {
+    let (succeeded, printed) = restore(node_dir, args);
     assert!(!succeeded && printed.contains(reason), "{printed}");
 }
 
@@ -217,9 +217,9 @@ pub fn run(node: &Node, name: &str, args: &str) -> String {
 }
 
 /// A node with 30 records in a tiered, a compacted and a plain topic. Some of the tiered ones are only local.
-pub fn filled(bucket: &Path) -> (Home, Node) {
-    let home = with_backups(Home::new(), bucket);
-    let node = home.start();
+pub fn filled(bucket: &Path) -> (NodeDir, Node) {
+    let node_dir = with_backups(NodeDir::new(), bucket);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for (topic, configs) in [
         ("tiered", &TIERED[..]),
@@ -234,7 +234,7 @@ pub fn filled(bucket: &Path) -> (Home, Node) {
     until("uploads", || {
         (wire.list_offset("tiered", 0, LATEST_TIERED).2 >= 27).then_some(())
     });
-    (home, node)
+    (node_dir, node)
 }
 
 fn add_user_and_share_group(node: &Node) {
@@ -296,8 +296,8 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     wait_for_backup(bucket.path());
     node.kill();
 
-    let home = empty_node(bucket.path());
-    let printed = restored(&home, &["--dry-run"]);
+    let node_dir = empty_node(bucket.path());
+    let printed = restored(&node_dir, &["--dry-run"]);
     assert_eq!(
         row(&printed, "tiered"),
         Some(("remote segments".into(), 28, 2)),
@@ -305,11 +305,11 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     );
     assert_eq!(row(&printed, "table"), Some(("backup".into(), 30, 0)));
     assert_eq!(row(&printed, "plain"), Some(("empty".into(), 0, 30)));
-    assert!(files(&home.data()).is_empty());
-    restored(&home, &[]);
-    refused(&home, &[], "needs empty, unformatted directories");
+    assert!(files(&node_dir.data()).is_empty());
+    restored(&node_dir, &[]);
+    refused(&node_dir, &[], "needs empty, unformatted directories");
 
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     for (topic, numbers) in [("tiered", 0..28), ("table", 0..30), ("plain", 30..30)] {
         let expected = BTreeMap::from_iter(numbers.clone().map(|number| (number, value(number))));
@@ -327,9 +327,9 @@ fn records_offsets_and_metadata_return_after_the_disk_is_lost() {
     });
     wait_for_backup(bucket.path());
     node.kill();
-    let home = empty_node(bucket.path());
-    restored(&home, &[]);
-    let node = home.start();
+    let node_dir = empty_node(bucket.path());
+    restored(&node_dir, &[]);
+    let node = node_dir.start();
     for (topic, end) in [("tiered", 38), ("table", 40)] {
         assert_eq!(
             read(&mut Wire::connect(&node.address), topic).0,
@@ -351,22 +351,22 @@ fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
 
     let ports = free_ports::<1>();
     let [controller, broker] = [(1, "controller"), (2, "broker")].map(|(id, roles)| {
-        with_backups(home(id, roles, &ports), bucket.path()).with(
+        with_backups(node_dir(id, roles, &ports), bucket.path()).with(
             "controller.quorum.bootstrap.servers",
             &format!("127.0.0.1:{}", ports[0]),
         )
     });
     let dirs = ["first", "second"].map(|name| broker.path().join(name).display().to_string());
-    let homes = [controller, broker.with("log.dirs", &dirs.join(","))];
-    refused(&homes[0], &[], "with separate controllers");
-    for home in &homes {
-        let printed = restored(home, &["--brokers", "2"]);
+    let node_dirs = [controller, broker.with("log.dirs", &dirs.join(","))];
+    refused(&node_dirs[0], &[], "with separate controllers");
+    for node_dir in &node_dirs {
+        let printed = restored(node_dir, &["--brokers", "2"]);
         assert!(
             printed.contains("after its heartbeats stopped"),
             "{printed}"
         );
     }
-    let nodes = start_all(&homes);
+    let nodes = start_all(&node_dirs);
     let address = &nodes[1].address;
     let mut wire = Wire::connect(address);
     for (topic, end) in [("tiered", 28), ("table", 30)] {
@@ -392,8 +392,8 @@ fn a_separate_controller_and_a_broker_with_two_directories_are_restored() {
 #[test]
 fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     let bucket = tempfile::tempdir().unwrap();
-    let home = with_backups(Home::new(), bucket.path());
-    let node = home.start();
+    let node_dir = with_backups(NodeDir::new(), bucket.path());
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("tiered", 1, &TIERED);
     let mut first = Producer::start(&node, "first", NEW, 60_000);
@@ -410,9 +410,9 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     wait_for_backup(bucket.path());
     node.kill();
 
-    let home = empty_node(bucket.path());
-    restored(&home, &[]);
-    let node = home.start();
+    let node_dir = empty_node(bucket.path());
+    restored(&node_dir, &[]);
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let (committed, all) = read(&mut wire, "tiered");
     assert_eq!(committed, ["committed"]);
@@ -424,19 +424,19 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
 #[test]
 fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     let bucket = tempfile::tempdir().unwrap();
-    let home = empty_node(bucket.path());
-    refused(&home, &[], "has no backup");
+    let node_dir = empty_node(bucket.path());
+    refused(&node_dir, &[], "has no backup");
     let (_original, node) = filled(bucket.path());
     let table = Wire::connect(&node.address).topic_id("table");
     wait_for_backup(bucket.path());
-    refused(&home, &[], "is still writing to this bucket");
+    refused(&node_dir, &[], "is still writing to this bucket");
     refused(
-        &home,
+        &node_dir,
         &["--from", "file:///elsewhere"],
         "the broker reads its records there",
     );
     refused(
-        &home,
+        &node_dir,
         &["--cluster-id", "other"],
         "choose one of these clusters",
     );
@@ -462,8 +462,8 @@ fn a_running_cluster_is_restored_only_as_a_copy_that_changes_nothing() {
     fs::write(piece, bytes).unwrap();
 
     let before = files(bucket.path());
-    assert!(restored(&home, &["--read-only"]).contains("Skipped a metadata backup"));
-    let copy = home.start();
+    assert!(restored(&node_dir, &["--read-only"]).contains("Skipped a metadata backup"));
+    let copy = node_dir.start();
     let mut wire = Wire::connect(&copy.address);
     write(&mut wire, "tiered", 28..60);
     assert_eq!(read(&mut wire, "tiered").1.len(), 60);
@@ -531,7 +531,7 @@ fn load(client: &Client, is_stopped: &AtomicBool) -> BTreeMap<(&'static str, i64
 fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
     let bucket = tempfile::tempdir().unwrap();
     let mut cluster =
-        Cluster::start_each(Network::Loopback, |home| with_backups(home, bucket.path()));
+        Cluster::start_each(Network::Loopback, |node_dir| with_backups(node_dir, bucket.path()));
     let client = cluster.client();
     // Node 1 receives the restored logs, although it is no replica of the tiered topic.
     client.create_topic("tiered", &[&[2, 3]], 1);
@@ -562,20 +562,20 @@ fn three_nodes_under_load_are_restored_up_to_the_reported_offsets() {
     });
 
     let ports = free_ports::<3>();
-    let homes = [1, 2, 3].map(|id| {
-        with_backups(home(id, "broker,controller", &ports), bucket.path())
+    let node_dirs = [1, 2, 3].map(|id| {
+        with_backups(node_dir(id, "broker,controller", &ports), bucket.path())
             .with("controller.quorum.voters", "")
             .with(
                 "controller.quorum.bootstrap.servers",
                 &format!("127.0.0.1:{}", ports[0]),
             )
     });
-    let printed = restored(&homes[0], &[]);
+    let printed = restored(&node_dirs[0], &[]);
     let cluster_id: Uuid = printed.split_whitespace().nth(2).unwrap().parse().unwrap();
-    for home in &homes[1..] {
-        home.format_with(&cluster_id.to_string(), InitialControllers::None);
+    for node_dir in &node_dirs[1..] {
+        node_dir.format_with(&cluster_id.to_string(), InitialControllers::None);
     }
-    let nodes = start_all(&homes);
+    let nodes = start_all(&node_dirs);
     let addresses = nodes
         .iter()
         .map(|node| Some(node.address.clone()))

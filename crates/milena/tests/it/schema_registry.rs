@@ -16,7 +16,7 @@ use milena_testkit::free_ports;
 use serde_json::{Value, json};
 
 use crate::cluster::{self, static_voters, until};
-use crate::node::{Home, Node, TIMEOUT};
+use crate::node::{NodeDir, Node, TIMEOUT};
 use crate::tools::tool;
 use crate::wire::Wire;
 
@@ -25,8 +25,8 @@ const ADMIN: &str = "Authorization: Basic YWRtaW46YWRtaW4tcHc=\r\n";
 const BOB: &str = "Authorization: Basic Ym9iOmJvYi1wdw==\r\n";
 const WRONG: &str = "Authorization: Basic Ym9iOndyb25n\r\n";
 
-pub fn with_registry(home: Home, port: u16) -> Home {
-    home.with("schema.registry.listener", &format!("127.0.0.1:{port}"))
+pub fn with_registry(node_dir: NodeDir, port: u16) -> NodeDir {
+    node_dir.with("schema.registry.listener", &format!("127.0.0.1:{port}"))
 }
 
 /// Returns the status and the body, or `None` if the node did not respond.
@@ -72,9 +72,9 @@ fn run(node: &Node, name: &str, flags: &str) -> String {
 #[test]
 fn ids_survive_a_kill_and_compaction() {
     let [port] = free_ports();
-    let home = with_registry(Home::new(), port).with("log.cleaner.backoff.ms", "50");
-    let home = home.with("log.initial.task.delay.ms", "0");
-    let node = home.start();
+    let node_dir = with_registry(NodeDir::new(), port).with("log.cleaner.backoff.ms", "50");
+    let node_dir = node_dir.with("log.initial.task.delay.ms", "0");
+    let node = node_dir.start();
     assert_eq!(get(port, "/subjects"), json!([]));
     assert_eq!(get(port, "/schemas/ids/1")["error_code"], 40403);
     assert!(!run(&node, "kafka-topics", "--list").contains("_schemas"));
@@ -96,12 +96,12 @@ fn ids_survive_a_kill_and_compaction() {
     until("the deleted schema is compacted away", || {
         let body = json!({"compatibility": levels.next()});
         assert_eq!(call(port, "PUT /config", "", &body.to_string()), body);
-        let file = home.data().join("_schemas-0/00000000000000000000.log");
+        let file = node_dir.data().join("_schemas-0/00000000000000000000.log");
         let first = std::fs::read(file).unwrap_or_default();
         (!String::from_utf8_lossy(&first).contains("deleted_field")).then_some(())
     });
     node.kill();
-    let _node = home.start();
+    let _node = node_dir.start();
     assert_eq!(get(port, "/subjects/kept/versions/1")["id"], 1);
     assert_eq!(register(port, "new", "", "c")["id"], 3);
     let form = "Content-Type: text/plain\r\n";
@@ -116,8 +116,8 @@ fn ids_survive_a_kill_and_compaction() {
 #[test]
 fn it_is_read_only_on_an_unsafe_topic_and_beside_another_registry() {
     let [port] = free_ports();
-    let home = with_registry(Home::new(), port);
-    let node = home.start();
+    let node_dir = with_registry(NodeDir::new(), port);
+    let node = node_dir.start();
     run(
         &node,
         "kafka-topics",
@@ -172,7 +172,7 @@ fn users_need_the_acls_of_the_subjects_topic() {
     let [port] = free_ports();
     let logins = "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=bob-pw user_admin=admin-pw;";
     let protocols = "PLAINTEXT:PLAINTEXT,USERS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
-    let home = with_registry(Home::new(), port)
+    let node_dir = with_registry(NodeDir::new(), port)
         .with(
             "listeners",
             "PLAINTEXT://127.0.0.1:0,USERS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -185,7 +185,7 @@ fn users_need_the_acls_of_the_subjects_topic() {
             "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         )
         .with("super.users", "User:ANONYMOUS;User:admin");
-    let node = home.start();
+    let node = node_dir.start();
     for login in ["", WRONG] {
         assert_eq!(call(port, "GET /subjects", login, "")["error_code"], 401);
     }
@@ -262,17 +262,17 @@ impl Drop for StopOnDrop<'_> {
 fn concurrent_writers_never_share_an_id_while_nodes_are_killed() {
     let [a, b, c, controllers @ ..] = free_ports::<6>();
     let ports = [a, b, c];
-    let homes = [1, 2, 3].map(|id| {
-        let home = cluster::home(id, "broker,controller", &controllers)
+    let node_dirs = [1, 2, 3].map(|id| {
+        let node_dir = cluster::node_dir(id, "broker,controller", &controllers)
             .with("controller.quorum.voters", &static_voters(&controllers))
             .with("broker.heartbeat.interval.ms", "300")
             .with("broker.session.timeout.ms", "3000");
-        home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-        with_registry(home, ports[id - 1])
+        node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+        with_registry(node_dir, ports[id - 1])
     });
-    let mut nodes = homes
+    let mut nodes = node_dirs
         .each_ref()
-        .map(Home::spawn)
+        .map(NodeDir::spawn)
         .map(|it| Some(it.wait_ready()));
     let (stop, acked) = (AtomicBool::new(false), Mutex::new(BTreeMap::new()));
     let count = || acked.lock().expect("no panic").len();
@@ -288,7 +288,7 @@ fn concurrent_writers_never_share_an_id_while_nodes_are_killed() {
             let (stop, acked) = (&stop, &acked);
             scope.spawn(move || write_until(stop, writer, ports, acked));
         }
-        for (node, home) in nodes.iter_mut().zip(&homes) {
+        for (node, node_dir) in nodes.iter_mut().zip(&node_dirs) {
             until("all replicas are in sync", || {
                 let out = tool(
                     node.as_ref()?,
@@ -302,7 +302,7 @@ fn concurrent_writers_never_share_an_id_while_nodes_are_killed() {
             progress();
             node.take().expect("it runs").kill();
             progress();
-            *node = Some(home.start());
+            *node = Some(node_dir.start());
         }
     });
     for (id, field) in acked.lock().expect("no panic").iter() {
@@ -346,9 +346,9 @@ fn produce(node: &Node, url: &str, flags: &[&str], lines: &str) -> (bool, String
 #[test]
 fn the_tools_and_the_console_convert_records() {
     let [port, console] = free_ports();
-    let home =
-        with_registry(Home::new(), port).with("console.listener", &format!("127.0.0.1:{console}"));
-    let node = home.start();
+    let node_dir =
+        with_registry(NodeDir::new(), port).with("console.listener", &format!("127.0.0.1:{console}"));
+    let node = node_dir.start();
     run(
         &node,
         "kafka-topics",
@@ -404,8 +404,8 @@ fn the_tools_and_the_console_convert_records() {
 #[test]
 fn the_tools_convert_logical_types_on_request() {
     let [port] = free_ports();
-    let home = with_registry(Home::new(), port);
-    let node = home.start();
+    let node_dir = with_registry(NodeDir::new(), port);
+    let node = node_dir.start();
     let price = json!({"type": "bytes", "logicalType": "decimal", "precision": 10, "scale": 2});
     let body = json!({"schema": price.to_string()}).to_string();
     assert_eq!(
@@ -437,9 +437,9 @@ fn the_tools_convert_logical_types_on_request() {
 #[test]
 fn it_exports_metrics_and_lists_unparsable_versions_at_startup() {
     let [port, metrics] = free_ports();
-    let home =
-        with_registry(Home::new(), port).with("metrics.listener", &format!("127.0.0.1:{metrics}"));
-    let node = home.start();
+    let node_dir =
+        with_registry(NodeDir::new(), port).with("metrics.listener", &format!("127.0.0.1:{metrics}"));
+    let node = node_dir.start();
     assert_eq!(register(port, "s", "", "a")["id"], 1);
     assert_eq!(register(port, "s", "", "b")["id"], 2);
     call(port, "PUT /mode/old", "", r#"{"mode":"IMPORT"}"#);
@@ -465,9 +465,9 @@ fn it_exports_metrics_and_lists_unparsable_versions_at_startup() {
         }
     }
     node.kill();
-    let _node = home.start();
-    home.wait_for_log("cannot parse version 1 of subject old (id 9)");
-    assert!(!home.log().contains("of subject s "), "{}", home.log());
+    let _node = node_dir.start();
+    node_dir.wait_for_log("cannot parse version 1 of subject old (id 9)");
+    assert!(!node_dir.log().contains("of subject s "), "{}", node_dir.log());
 }
 
 /// Kills a process on drop.
@@ -483,8 +483,8 @@ impl Drop for Running {
 #[test]
 fn a_separate_registry_is_the_writer_until_it_ends() {
     let [inside, alone] = free_ports();
-    let home = with_registry(Home::new(), inside);
-    let node = home.start();
+    let node_dir = with_registry(NodeDir::new(), inside);
+    let node = node_dir.start();
     let (status, _, errors) = tool(
         &node,
         "schema-registry",
@@ -499,8 +499,8 @@ fn a_separate_registry_is_the_writer_until_it_ends() {
     assert_eq!(register(alone, "first", "", "a")["id"], 1);
     assert_eq!(register(inside, "second", "", "b")["id"], 2);
     let takeover = "is now the schema registry's writer";
-    assert!(!home.log().contains(takeover), "{}", home.log());
+    assert!(!node_dir.log().contains(takeover), "{}", node_dir.log());
     drop(separate);
     assert_eq!(register(inside, "third", "", "c")["id"], 3);
-    home.wait_for_log(takeover);
+    node_dir.wait_for_log(takeover);
 }

@@ -10,8 +10,8 @@ use milena_protocol::FetchRequest;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_testkit::free_ports;
 
-use crate::cluster::{all_caught_up, home, static_voters, until};
-use crate::node::Home;
+use crate::cluster::{all_caught_up, node_dir, static_voters, until};
+use crate::node::NodeDir;
 use crate::recover_quorum::{milena, properties_file, start_all};
 use crate::wire::Wire;
 
@@ -21,13 +21,13 @@ fn controllers_name_the_leader_on_the_listener_of_the_request() {
     let [first, second] = free_ports::<2>();
     let listeners = format!("CONTROLLER://127.0.0.1:{first},NEW://127.0.0.1:{second}");
     let protocols = "CONTROLLER:PLAINTEXT,NEW:PLAINTEXT";
-    let home = home(1, "controller", &[first])
+    let node_dir = node_dir(1, "controller", &[first])
         .with("controller.quorum.voters", &static_voters(&[first]))
         .with("listeners", &listeners)
         .with("listener.security.protocol.map", protocols)
         .with("controller.listener.names", "CONTROLLER,NEW");
-    home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-    let _node = home.start();
+    node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+    let _node = node_dir.start();
     let request = FetchRequest {
         topics: vec![FetchTopic {
             topic_id: Uuid::METADATA_TOPIC,
@@ -47,12 +47,12 @@ fn controllers_name_the_leader_on_the_listener_of_the_request() {
 }
 
 /// Three nodes on their own loopback addresses. Node 1 is the only voter at first.
-fn plaintext_cluster(clients: u16, controllers: u16) -> [Home; 3] {
+fn plaintext_cluster(clients: u16, controllers: u16) -> [NodeDir; 3] {
     let servers = [1, 2, 3].map(|id| format!("127.0.0.{id}:{controllers}"));
     [1, 2, 3].map(|id| {
         let listeners =
             format!("PLAINTEXT://127.0.0.{id}:{clients},CONTROLLER://127.0.0.{id}:{controllers}");
-        let home = Home::unformatted()
+        let node_dir = NodeDir::unformatted()
             .with("node.id", &id.to_string())
             .with("listeners", &listeners)
             .with("controller.quorum.bootstrap.servers", &servers.join(","));
@@ -60,8 +60,8 @@ fn plaintext_cluster(clients: u16, controllers: u16) -> [Home; 3] {
             1 => InitialControllers::Standalone,
             _ => InitialControllers::None,
         };
-        home.format_with(&Uuid([7; 16]).to_string(), voters);
-        home
+        node_dir.format_with(&Uuid([7; 16]).to_string(), voters);
+        node_dir
     })
 }
 
@@ -74,10 +74,10 @@ fn succeed(line: &str) -> String {
 #[test]
 fn a_running_cluster_is_secured_by_four_rolling_restarts() {
     let [clients, controllers, secured] = free_ports::<3>();
-    let mut homes = plaintext_cluster(clients, controllers);
-    let mut nodes = start_all(&homes);
+    let mut node_dirs = plaintext_cluster(clients, controllers);
+    let mut nodes = start_all(&node_dirs);
     let mut connection = format!("--bootstrap-server {}", nodes[0].address);
-    let files = [0, 1, 2].map(|at| properties_file(&homes[at]));
+    let files = [0, 1, 2].map(|at| properties_file(&node_dirs[at]));
     until("all nodes follow", || all_caught_up(&nodes[0].address, 3));
     for file in &files[1..] {
         succeed(&format!(
@@ -87,18 +87,18 @@ fn a_running_cluster_is_secured_by_four_rolling_restarts() {
     succeed(&format!(
         "kafka-topics {connection} --create --topic t --replication-factor 3"
     ));
-    let dir = homes[0].path().join("secure").display().to_string();
+    let dir = node_dirs[0].path().join("secure").display().to_string();
     let files = files.join(",");
     succeed(&format!(
         "secure --existing {files} --port {secured} --directory {dir}"
     ));
     let mut written = 0;
     for step in 1..=4 {
-        for (at, home) in homes.iter_mut().enumerate() {
+        for (at, node_dir) in node_dirs.iter_mut().enumerate() {
             nodes.remove(at).stop();
             let file = format!("{dir}/node-{}/step-{step}.properties", at + 1);
-            home.properties = Properties::parse(&fs::read(file).unwrap()).unwrap();
-            nodes.insert(at, home.start());
+            node_dir.properties = Properties::parse(&fs::read(file).unwrap()).unwrap();
+            nodes.insert(at, node_dir.start());
             until("all replicas are in sync", || {
                 let line =
                     format!("kafka-topics {connection} --describe --under-replicated-partitions");
@@ -117,7 +117,7 @@ fn a_running_cluster_is_secured_by_four_rolling_restarts() {
     let offsets = succeed(&format!("kafka-get-offsets {connection} --topic t"));
     assert!(offsets.contains(&format!("t:0:{written}")), "{offsets}");
     assert!(Wire::try_connect(&format!("127.0.0.1:{clients}")).is_none());
-    add_again(&homes[2].data(), &dir, secured + 1);
+    add_again(&node_dirs[2].data(), &dir, secured + 1);
 }
 
 /// Removes voter 3 and adds it again, with the file that `milena secure` writes for that.

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 use milena_base::ErrorCode;
 use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 use crate::wire::Wire;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const GROUP: &str = "workers";
 
-fn home() -> Home {
-    Home::new()
+fn node_dir() -> NodeDir {
+    NodeDir::new()
         .with("share.coordinator.state.topic.replication.factor", "1")
         .with("share.coordinator.state.topic.min.isr", "1")
         .with("share.coordinator.state.topic.num.partitions", "2")
@@ -56,7 +56,7 @@ fn beat(wire: &mut Wire, member: &str, epoch: i32) -> ShareGroupHeartbeatRespons
 
 #[test]
 fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
-    let home = home()
+    let node_dir = node_dir()
         .with("group.share.max.size", "1")
         .with("group.share.min.session.timeout.ms", "500")
         .with("group.share.max.session.timeout.ms", "2000")
@@ -65,7 +65,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
         .with("group.share.max.heartbeat.interval.ms", "400")
         .with("group.share.heartbeat.interval.ms", "100")
         .with("group.share.assignment.interval.ms", "0");
-    let node = home.start();
+    let node = node_dir.start();
     done(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
     // This creates the coordinator's topic.
     configure(&node, "share.auto.offset.reset=earliest");
@@ -101,7 +101,7 @@ fn keys_bound_share_groups_and_a_group_has_keys_of_its_own() {
 
 #[test]
 fn a_queue_by_our_own_tools() {
-    let node = home().with("group.share.delivery.count.limit", "2").start();
+    let node = node_dir().with("group.share.delivery.count.limit", "2").start();
     done(&node, "kafka-topics", &["--create", "--topic", "jobs"]);
     let jobs = ["--topic", "jobs", "--max-messages", "20"];
     done(&node, "kafka-verifiable-producer", &jobs);

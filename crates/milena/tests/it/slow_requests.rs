@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use milena_records::{Codec, Compression};
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::{RESPONSE_TIMEOUT, Wire, api_versions, batch};
 
 const CLIENTS: usize = 6;
@@ -49,8 +49,8 @@ impl Drop for EndsClients<'_> {
 
 #[test]
 fn every_connection_is_served_after_slow_requests() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut writer = Wire::connect(&node.address);
     writer.create_topic("t", 1, &[]);
     // The node decompresses 100 MB to validate this batch.

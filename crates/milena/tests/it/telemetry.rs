@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
 use serde_json::Value;
 
 use crate::metrics::{address, produce};
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::tools::tool;
 
 /// Settings that a user would bring from a Java deployment.
@@ -21,12 +21,12 @@ use crate::tools::tool;
 fn java_only_settings_get_one_warning_each_in_a_json_log() {
     const REPORTER: &str =
         "com.linkedin.kafka.cruisecontrol.metricsreporter.CruiseControlMetricsReporter";
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("metric.reporters", REPORTER)
         .with_variable("JMX_PORT", "9999")
         .with_variable("MILENA_LOG_FORMAT", "json");
-    home.start().stop();
-    let log = home.log();
+    node_dir.start().stop();
+    let log = node_dir.log();
     let lines: Vec<Value> = log
         .lines()
         .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))
@@ -89,12 +89,12 @@ fn has(body: &[u8], text: &str) -> bool {
 #[test]
 fn metrics_of_clients_and_of_the_node_reach_a_collector() {
     let (address, requests) = collector(&["200 OK"]);
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with_variable("OTEL_EXPORTER_OTLP_ENDPOINT", &format!("http://{address}"))
         .with_variable("OTEL_EXPORTER_OTLP_HEADERS", "api-key=not%20for%20all")
         .with_variable("OTEL_METRIC_EXPORT_INTERVAL", "200")
         .with_variable("OTEL_RESOURCE_ATTRIBUTES", "deployment.environment=test");
-    let node = home.start();
+    let node = node_dir.start();
     let subscription = [
         "--alter",
         "--name",
@@ -135,7 +135,7 @@ fn metrics_of_clients_and_of_the_node_reach_a_collector() {
             break;
         }
     }
-    assert!(!home.log().contains("not for all"));
+    assert!(!node_dir.log().contains("not for all"));
 }
 
 #[test]
@@ -149,10 +149,10 @@ fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
     let responses: &'static [&'static str] = vec![&*elsewhere.leak(), "400 No"].leak();
     let (address, requests) = collector(responses);
     let endpoint = format!("http://{address}/in");
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with_variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", &endpoint)
         .with_variable("OTEL_METRIC_EXPORT_INTERVAL", "100");
-    let node = home.start();
+    let node = node_dir.start();
     for _ in 0..4 {
         let (head, _) = requests.recv_timeout(TIMEOUT).expect("a request");
         assert!(head.starts_with("post /in http/1.1\r\n"), "{head}");
@@ -160,22 +160,22 @@ fn a_collector_that_is_away_or_sends_elsewhere_is_one_line_in_the_log() {
     assert!(other.accept().is_err(), "the redirect was followed");
     node.stop();
     assert_eq!(
-        home.log().matches("metrics can't be sent").count(),
+        node_dir.log().matches("metrics can't be sent").count(),
         1,
         "{}",
-        home.log()
+        node_dir.log()
     );
 }
 
 #[test]
 fn kafka_jmx_prints_the_numbers_under_their_old_names() {
     const BEAN: &str = "kafka.server:type=BrokerTopicMetrics,name=MessagesInPerSec";
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("metrics.listener", "127.0.0.1:0")
         .with("metrics.password", "open sesame");
-    let node = home.start();
+    let node = node_dir.start();
     produce(&node, "100");
-    let url = format!("service:jmx:rmi:///jndi/rmi://{}/jmxrmi", address(&home));
+    let url = format!("service:jmx:rmi:///jndi/rmi://{}/jmxrmi", address(&node_dir));
     let run = |password: &str, flags: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_milena"))
             .args(["kafka-jmx", "--jmx-url", &url, "--one-time"])

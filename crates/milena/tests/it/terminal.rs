@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use rustix::fs::{Mode, OFlags, open};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
-use crate::node::{Home, unread};
+use crate::node::{NodeDir, unread};
 use crate::tools::tool;
 
 /// Both ends of a terminal.
@@ -64,12 +64,12 @@ fn a_wait_of_more_than_a_second_is_announced() {
 
 #[test]
 fn the_metadata_shell_completes_words_and_lists_in_columns() {
-    let home = Home::new();
+    let node_dir = NodeDir::new();
     let (mut ours, theirs) = terminal();
     let again = || theirs.try_clone().expect("another handle");
     let mut child = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-metadata-shell", "--snapshot"])
-        .arg(home.partition_file("__cluster_metadata", ".checkpoint"))
+        .arg(node_dir.partition_file("__cluster_metadata", ".checkpoint"))
         .stdin(again())
         .stdout(again())
         .stderr(again())
@@ -90,15 +90,15 @@ const PANICKED: i32 = 101;
 
 #[test]
 fn output_need_not_be_read_to_the_end() {
-    let home = Home::new();
-    let node = home.start_with_closed_stderr();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start_with_closed_stderr();
     let sent = ["--topic", "t", "--max-messages", "10"];
     let (status, _, stderr) = tool(&node, "kafka-verifiable-producer", &sent);
     assert_eq!(
         status, 0,
         "a node keeps serving if its log output is not read: {stderr}"
     );
-    let log = home.partition_file("t", ".log").display().to_string();
+    let log = node_dir.partition_file("t", ".log").display().to_string();
     let at = ["--bootstrap-server", &node.address];
     let lines: [&[&str]; 9] = [
         &["--help"],

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 
 use crate::cluster::until;
 use crate::metrics;
-use crate::node::{Home, Node, TIMEOUT};
+use crate::node::{NodeDir, Node, TIMEOUT};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::wire::{Wire, batch};
@@ -53,9 +53,9 @@ impl Bucket {
         self.0.path().join("bucket")
     }
 
-    fn configure(&self, home: Home) -> Home {
+    fn configure(&self, node_dir: NodeDir) -> NodeDir {
         let url = format!("file://{}", self.root().display());
-        home.with("remote.storage.url", &url)
+        node_dir.with("remote.storage.url", &url)
             .with(METADATA_PARTITIONS, "3")
             .with("remote.log.manager.task.interval.ms", "100")
             .with("remote.log.manager.task.retry.backoff.ms", "50")
@@ -85,10 +85,10 @@ impl Bucket {
         (names.len() == 3 * starts.len()).then_some(starts)
     }
 
-    fn wait_for(&self, home: &Home, starts: std::ops::Range<i64>) {
+    fn wait_for(&self, node_dir: &NodeDir, starts: std::ops::Range<i64>) {
         let what = format!("remote segments {starts:?}");
         let expected = Some(Vec::from_iter(starts));
-        home.within(TIMEOUT, &what, || self.segments() == expected);
+        node_dir.within(TIMEOUT, &what, || self.segments() == expected);
     }
 }
 
@@ -116,9 +116,9 @@ fn offset(address: &str, kind: i64) -> i64 {
     Wire::connect(address).list_offset(TOPIC, 0, kind).2
 }
 
-fn wait_for_offset(home: &Home, address: &str, kind: i64, expected: i64) {
+fn wait_for_offset(node_dir: &NodeDir, address: &str, kind: i64, expected: i64) {
     let what = format!("offset {kind} is {expected}");
-    home.within(TIMEOUT, &what, || offset(address, kind) == expected);
+    node_dir.within(TIMEOUT, &what, || offset(address, kind) == expected);
 }
 
 fn alter(address: &str, kind: i8, key: &str, value: &str) {
@@ -176,38 +176,38 @@ fn sizes(address: &str) -> DescribeLogDirsPartition {
     topic.unwrap().partitions.remove(0)
 }
 
-fn wait_for_metric(home: &Home, name: &str, value: u64) {
+fn wait_for_metric(node_dir: &NodeDir, name: &str, value: u64) {
     let line = format!("\nkafka_server_brokertopicmetrics_{name} {value}\n");
-    home.within(TIMEOUT, &line, || metrics_page(home).contains(&line));
+    node_dir.within(TIMEOUT, &line, || metrics_page(node_dir).contains(&line));
 }
 
 /// The metrics of the node that was started last.
-fn metrics_page(home: &Home) -> String {
-    let log = home.log();
+fn metrics_page(node_dir: &NodeDir) -> String {
+    let log = node_dir.log();
     let (_, rest) = log.rsplit_once("metrics are served on ").unwrap();
     let address = rest.lines().next().unwrap().trim();
     metrics::get(address, "/metrics", metrics::LOCAL).1
 }
 
 /// A node whose topic has five records, all of which are only in remote storage.
-fn uploaded(customize: impl FnOnce(Home) -> Home) -> (Bucket, Home, Node) {
+fn uploaded(customize: impl FnOnce(NodeDir) -> NodeDir) -> (Bucket, NodeDir, Node) {
     let bucket = Bucket::new();
-    let home = bucket.configure(Home::new());
-    let home = home.with("remote.storage.upload.max.age.ms", "200");
-    let home = customize(home.with("metrics.listener", "127.0.0.1:0"));
-    let node = home.start();
+    let node_dir = bucket.configure(NodeDir::new());
+    let node_dir = node_dir.with("remote.storage.upload.max.age.ms", "200");
+    let node_dir = customize(node_dir.with("metrics.listener", "127.0.0.1:0"));
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS);
     produce(&node.address, 5);
-    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 5);
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 5);
     assert_eq!(bucket.segments(), Some(vec![0, 1, 2, 3, 4]));
-    (bucket, home, node)
+    (bucket, node_dir, node)
 }
 
 #[test]
 fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
-    let (bucket, home, mut node) = uploaded(|home| home);
-    wait_for_metric(&home, "remotecopyrequests_total", 5);
-    let snapshot = home.data().join(SNAPSHOT);
+    let (bucket, node_dir, mut node) = uploaded(|node_dir| node_dir);
+    wait_for_metric(&node_dir, "remotecopyrequests_total", 5);
+    let snapshot = node_dir.data().join(SNAPSHOT);
     for round in 0..3 {
         if round == 1 {
             node.kill();
@@ -218,14 +218,14 @@ fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
             let intact = fs::read(&snapshot).unwrap();
             fs::write(&snapshot, &intact[..intact.len() - 1]).unwrap();
         }
-        node = home.start();
-        home.wait_for_log(if round == 2 {
+        node = node_dir.start();
+        node_dir.wait_for_log(if round == 2 {
             "it is damaged"
         } else {
             "Loaded the snapshot"
         });
         produce(&node.address, 1);
-        wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 6 + round);
+        wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 6 + round);
         assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6 + round)));
         assert_eq!(offset(&node.address, EARLIEST), 0);
     }
@@ -233,50 +233,50 @@ fn uploads_resume_after_a_restart_with_or_without_a_snapshot() {
 
 #[test]
 fn a_snapshot_that_is_ahead_of_the_metadata_topic_is_discarded() {
-    let (_bucket, home, node) = uploaded(|home| home);
+    let (_bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     node.stop();
     for index in 0..3 {
         let segment = format!("__remote_log_metadata-{index}/{:020}", 0);
         for extension in ["log", "index", "timeindex"] {
-            fs::write(home.data().join(&segment).with_extension(extension), "").unwrap();
+            fs::write(node_dir.data().join(&segment).with_extension(extension), "").unwrap();
         }
     }
-    let node = home.start();
-    home.wait_for_log("no longer has the last record");
-    home.wait_for_log("no recorded segment holds offset 0");
+    let node = node_dir.start();
+    node_dir.wait_for_log("no longer has the last record");
+    node_dir.wait_for_log("no recorded segment holds offset 0");
     assert_eq!(offset(&node.address, EARLIEST), 0);
 }
 
 #[test]
 fn an_idle_segment_is_uploaded_once_its_age_is_limited() {
     let bucket = Bucket::new();
-    let home = bucket.configure(Home::new());
-    let node = home.start();
+    let node_dir = bucket.configure(NodeDir::new());
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS[..2]);
     produce(&node.address, 2);
-    bucket.wait_for(&home, 0..1);
+    bucket.wait_for(&node_dir, 0..1);
     alter(
         &node.address,
         BROKER_CONFIG,
         "remote.storage.upload.max.age.ms",
         "100",
     );
-    wait_for_offset(&home, &node.address, LATEST_TIERED, 1);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 1);
     assert_eq!(offset(&node.address, EARLIEST_LOCAL), 0);
 }
 
 /// A node whose topic keeps its local segments.
-fn without_local_retention(customize: impl FnOnce(Home) -> Home) -> (Bucket, Home, Node) {
+fn without_local_retention(customize: impl FnOnce(NodeDir) -> NodeDir) -> (Bucket, NodeDir, Node) {
     let bucket = Bucket::new();
-    let home = customize(bucket.configure(Home::new()));
-    let node = home.start();
+    let node_dir = customize(bucket.configure(NodeDir::new()));
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic(TOPIC, 1, &CONFIGS[..2]);
-    (bucket, home, node)
+    (bucket, node_dir, node)
 }
 
 /// Gives the node several task intervals in which it could upload more.
-fn assert_uploads_end_at(bucket: &Bucket, home: &Home, end: i64) {
-    bucket.wait_for(home, 0..end);
+fn assert_uploads_end_at(bucket: &Bucket, node_dir: &NodeDir, end: i64) {
+    bucket.wait_for(node_dir, 0..end);
     std::thread::sleep(std::time::Duration::from_millis(500));
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..end)));
 }
@@ -288,33 +288,33 @@ fn local_retention_of_the_broker_or_the_topic_deletes_only_local_copies() {
         (BROKER_CONFIG, "log.local.retention.ms"),
         (TOPIC_CONFIG, "local.retention.ms"),
     ] {
-        let (bucket, home, node) = without_local_retention(|home| home);
+        let (bucket, node_dir, node) = without_local_retention(|node_dir| node_dir);
         produce(&node.address, 3);
-        bucket.wait_for(&home, 0..2);
+        bucket.wait_for(&node_dir, 0..2);
         assert_eq!(offset(&node.address, EARLIEST_LOCAL), 0);
         alter(&node.address, kind, key, "1");
-        home.within(TIMEOUT, key, || offset(&node.address, EARLIEST_LOCAL) >= 2);
+        node_dir.within(TIMEOUT, key, || offset(&node.address, EARLIEST_LOCAL) >= 2);
         assert_eq!(offset(&node.address, EARLIEST), 0);
     }
 }
 
 #[test]
 fn the_copy_lag_of_the_broker_or_the_topic_delays_uploads() {
-    let (bucket, home, node) = without_local_retention(|home| {
-        home.with("log.remote.copy.lag.ms", "3600000")
+    let (bucket, node_dir, node) = without_local_retention(|node_dir| {
+        node_dir.with("log.remote.copy.lag.ms", "3600000")
             .with("log.remote.copy.lag.bytes", "3000")
     });
     produce(&node.address, 5);
-    assert_uploads_end_at(&bucket, &home, 2);
+    assert_uploads_end_at(&bucket, &node_dir, 2);
     alter(&node.address, TOPIC_CONFIG, "remote.copy.lag.bytes", "2000");
-    assert_uploads_end_at(&bucket, &home, 3);
+    assert_uploads_end_at(&bucket, &node_dir, 3);
     alter(&node.address, TOPIC_CONFIG, "remote.copy.lag.ms", "1");
-    bucket.wait_for(&home, 0..4);
+    bucket.wait_for(&node_dir, 0..4);
 }
 
 #[test]
 fn a_topic_uploads_nothing_while_copying_is_disabled() {
-    let (bucket, home, node) = without_local_retention(|home| home);
+    let (bucket, node_dir, node) = without_local_retention(|node_dir| node_dir);
     alter(
         &node.address,
         TOPIC_CONFIG,
@@ -322,46 +322,46 @@ fn a_topic_uploads_nothing_while_copying_is_disabled() {
         "true",
     );
     produce(&node.address, 3);
-    assert_uploads_end_at(&bucket, &home, 0);
+    assert_uploads_end_at(&bucket, &node_dir, 0);
     alter(
         &node.address,
         TOPIC_CONFIG,
         "remote.log.copy.disable",
         "false",
     );
-    bucket.wait_for(&home, 0..2);
+    bucket.wait_for(&node_dir, 0..2);
 }
 
 #[test]
 fn a_segment_with_too_much_custom_metadata_is_not_recorded() {
-    let (_bucket, home, node) = without_local_retention(|home| {
-        home.with("rsm.config.custom.metadata.fields.include", "REMOTE_SIZE")
+    let (_bucket, node_dir, node) = without_local_retention(|node_dir| {
+        node_dir.with("rsm.config.custom.metadata.fields.include", "REMOTE_SIZE")
             .with("remote.log.metadata.custom.metadata.max.bytes", "1")
     });
     produce(&node.address, 2);
-    home.wait_for_log("the custom metadata has");
+    node_dir.wait_for_log("the custom metadata has");
     assert_eq!(offset(&node.address, LATEST_TIERED), -1);
 }
 
 #[test]
 fn the_metadata_topic_is_configured_under_the_managers_prefix() {
-    let (bucket, home, node) = without_local_retention(|home| {
-        home.with("remote.log.metadata.manager.impl.prefix", "own.")
+    let (bucket, node_dir, node) = without_local_retention(|node_dir| {
+        node_dir.with("remote.log.metadata.manager.impl.prefix", "own.")
             .with("own.remote.log.metadata.topic.num.partitions", "1")
     });
     produce(&node.address, 2);
-    bucket.wait_for(&home, 0..1);
-    let exists = |index: i32| home.data().join(format!("{METADATA}-{index}")).exists();
+    bucket.wait_for(&node_dir, 0..1);
+    let exists = |index: i32| node_dir.data().join(format!("{METADATA}-{index}")).exists();
     assert!(exists(0) && !exists(1));
 }
 
 #[test]
 fn dump_log_prints_the_metadata_records_as_kafka_does() {
-    let (_bucket, home, node) = uploaded(|home| home.with(METADATA_PARTITIONS, "1"));
+    let (_bucket, node_dir, node) = uploaded(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
     let id = Wire::connect(&node.address).topic_id(TOPIC);
     let output = Command::new(env!("CARGO_BIN_EXE_milena"))
         .args(["kafka-dump-log", "--remote-log-metadata-decoder", "--files"])
-        .arg(home.partition_file(METADATA, ".log"))
+        .arg(node_dir.partition_file(METADATA, ".log"))
         .output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();
     let segment =
@@ -389,28 +389,28 @@ fn dump_log_prints_the_metadata_records_as_kafka_does() {
 
 #[test]
 fn retention_and_delete_records_remove_objects() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     let segment_bytes = sizes(&node.address).remote_size / 5;
     delete_records(&node.address, 1);
-    bucket.wait_for(&home, 1..5);
+    bucket.wait_for(&node_dir, 1..5);
     let limit = (2 * segment_bytes).to_string();
     alter(&node.address, TOPIC_CONFIG, "retention.bytes", &limit);
-    bucket.wait_for(&home, 3..5);
+    bucket.wait_for(&node_dir, 3..5);
     assert_eq!(offset(&node.address, EARLIEST), 3);
     alter(&node.address, TOPIC_CONFIG, "retention.ms", "1");
-    bucket.wait_for(&home, 5..5);
+    bucket.wait_for(&node_dir, 5..5);
     assert_eq!(offset(&node.address, EARLIEST), 5);
-    wait_for_metric(&home, "remotelogmetadatacount", 0);
-    assert!(metrics_page(&home).contains("remotelogsizecomputationtime{topic=\"tiered\"} "));
+    wait_for_metric(&node_dir, "remotelogmetadatacount", 0);
+    assert!(metrics_page(&node_dir).contains("remotelogsizecomputationtime{topic=\"tiered\"} "));
 }
 
 #[test]
 fn an_outage_keeps_local_segments_and_is_reported() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     bucket.fail();
     produce(&node.address, 2);
-    home.wait_for_log("Tiered storage cannot upload segments");
-    wait_for_metric(&home, "remotecopylagsegments", 2);
+    node_dir.wait_for_log("Tiered storage cannot upload segments");
+    wait_for_metric(&node_dir, "remotecopylagsegments", 2);
     let (report, sizes) = (log_dirs(&node.address), sizes(&node.address));
     assert!(report.remote_storage_error.is_some() && report.remote_storage_outage_ms >= 0);
     assert_eq!(sizes.pending_upload_size, sizes.partition_size);
@@ -418,32 +418,32 @@ fn an_outage_keeps_local_segments_and_is_reported() {
     // The failed uploads are now unknown to the process, like those of another leader.
     node.kill();
     bucket.recover();
-    let node = home.start();
-    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 7);
-    wait_for_metric(&home, "remotelogmetadatacount", 7);
-    bucket.wait_for(&home, 0..7);
+    let node = node_dir.start();
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 7);
+    wait_for_metric(&node_dir, "remotelogmetadatacount", 7);
+    bucket.wait_for(&node_dir, 0..7);
 }
 
 #[test]
 fn a_topic_that_is_deleted_during_an_outage_is_cleaned_up_after_a_restart() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     bucket.fail();
     delete_topic(&node.address, TOPIC);
-    home.wait_for_log("Tiered storage cannot delete remote segments");
+    node_dir.wait_for_log("Tiered storage cannot delete remote segments");
     node.kill();
-    let node = home.start();
+    let node = node_dir.start();
     let error = || log_dirs(&node.address).remote_storage_error;
     until("a failed deletion", || {
         error().filter(|text| text.contains("cannot delete"))
     });
     bucket.recover();
-    bucket.wait_for(&home, 0..0);
-    home.wait_for_log("Tiered storage can delete remote segments again");
+    bucket.wait_for(&node_dir, 0..0);
+    node_dir.wait_for_log("Tiered storage can delete remote segments again");
 }
 
 #[test]
 fn disabling_deletes_the_objects_also_across_a_restart() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     alter(
         &node.address,
         BROKER_CONFIG,
@@ -452,8 +452,8 @@ fn disabling_deletes_the_objects_also_across_a_restart() {
     );
     disable_with_deletion(&node.address);
     node.stop();
-    let node = home.start();
-    wait_for_metric(&home, "remotedeletelagsegments", 5);
+    let node = node_dir.start();
+    wait_for_metric(&node_dir, "remotedeletelagsegments", 5);
     assert_eq!(offset(&node.address, EARLIEST), 5);
     alter(
         &node.address,
@@ -461,21 +461,21 @@ fn disabling_deletes_the_objects_also_across_a_restart() {
         "remote.storage.deletion.enable",
         "true",
     );
-    bucket.wait_for(&home, 0..0);
+    bucket.wait_for(&node_dir, 0..0);
 }
 
 #[test]
 fn nothing_is_deleted_while_deletion_is_disabled() {
-    let (bucket, home, node) =
-        uploaded(|home| home.with("remote.storage.deletion.enable", "false"));
+    let (bucket, node_dir, node) =
+        uploaded(|node_dir| node_dir.with("remote.storage.deletion.enable", "false"));
     alter(&node.address, TOPIC_CONFIG, "retention.ms", "1");
     delete_records(&node.address, 2);
-    wait_for_metric(&home, "remotedeletelagsegments", 2);
+    wait_for_metric(&node_dir, "remotedeletelagsegments", 2);
     produce(&node.address, 1);
-    wait_for_offset(&home, &node.address, LATEST_TIERED, 5);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 5);
     assert_eq!(offset(&node.address, EARLIEST), 2);
     delete_topic(&node.address, TOPIC);
-    wait_for_metric(&home, "remotedeletelagsegments", 6);
+    wait_for_metric(&node_dir, "remotedeletelagsegments", 6);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
     alter(
         &node.address,
@@ -483,19 +483,19 @@ fn nothing_is_deleted_while_deletion_is_disabled() {
         "remote.storage.deletion.enable",
         "true",
     );
-    bucket.wait_for(&home, 0..0);
+    bucket.wait_for(&node_dir, 0..0);
 }
 
 #[test]
 fn a_read_only_cluster_neither_uploads_nor_deletes() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     node.stop();
-    let home = home.with("remote.storage.read.only", "true");
-    let node = home.start();
+    let node_dir = node_dir.with("remote.storage.read.only", "true");
+    let node = node_dir.start();
     produce(&node.address, 3);
     delete_records(&node.address, 2);
-    wait_for_metric(&home, "remotedeletelagsegments", 2);
-    wait_for_metric(&home, "remotecopyrequests_total", 0);
+    wait_for_metric(&node_dir, "remotedeletelagsegments", 2);
+    wait_for_metric(&node_dir, "remotecopyrequests_total", 0);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..5)));
     alter(
         &node.address,
@@ -503,15 +503,15 @@ fn a_read_only_cluster_neither_uploads_nor_deletes() {
         "remote.storage.read.only",
         "false",
     );
-    bucket.wait_for(&home, 2..8);
+    bucket.wait_for(&node_dir, 2..8);
 }
 
 #[test]
 fn segments_of_an_unknown_topic_are_kept() {
-    let (bucket, other, node) = uploaded(|home| home.with(METADATA_PARTITIONS, "1"));
+    let (bucket, other, node) = uploaded(|node_dir| node_dir.with(METADATA_PARTITIONS, "1"));
     node.stop();
-    let home = bucket.configure(Home::new()).with(METADATA_PARTITIONS, "1");
-    let node = home.start();
+    let node_dir = bucket.configure(NodeDir::new()).with(METADATA_PARTITIONS, "1");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic(METADATA, 1, &[]);
     let log = fs::read(other.partition_file(METADATA, ".log")).unwrap();
@@ -522,31 +522,31 @@ fn segments_of_an_unknown_topic_are_kept() {
             assert_eq!(wire.produce(METADATA, records, -1).error_code, 0);
         }
     }
-    home.wait_for_log("Skipping a record of __remote_log_metadata");
+    node_dir.wait_for_log("Skipping a record of __remote_log_metadata");
     wire.create_topic(TOPIC, 1, &CONFIGS[..2]);
     produce(&node.address, 2);
-    wait_for_offset(&home, &node.address, LATEST_TIERED, 0);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 0);
     assert_eq!(bucket.segments(), Some(vec![0, 0, 1, 2, 3, 4]));
     delete_topic(&node.address, TOPIC);
-    bucket.wait_for(&home, 0..5);
+    bucket.wait_for(&node_dir, 0..5);
 }
 
 #[test]
 fn a_deleted_metadata_topic_is_recreated_and_no_object_is_deleted() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     node.stop();
-    let node = home.start();
+    let node = node_dir.start();
     delete_topic(&node.address, METADATA);
-    home.wait_for_log("to an earlier metadata topic");
+    node_dir.wait_for_log("to an earlier metadata topic");
     produce(&node.address, 1);
-    wait_for_offset(&home, &node.address, LATEST_TIERED, 5);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 5);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
 }
 
 #[test]
 fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
-    let (bucket, home, mut node) = uploaded(|home| home);
-    let checkpoint = home.data().join("tiered-0/leader-epoch-checkpoint");
+    let (bucket, node_dir, mut node) = uploaded(|node_dir| node_dir);
+    let checkpoint = node_dir.data().join("tiered-0/leader-epoch-checkpoint");
     for round in 0..3 {
         node.stop();
         match round {
@@ -557,12 +557,12 @@ fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
                 Some("0 0")
             ),
         }
-        node = home.start();
+        node = node_dir.start();
         produce(&node.address, 1);
-        wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 6 + round);
+        wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 6 + round);
         assert_eq!(offset(&node.address, EARLIEST), 0);
         // A search by timestamp reads the first remote segment.
-        wait_for_offset(&home, &node.address, 0, 0);
+        wait_for_offset(&node_dir, &node.address, 0, 0);
         assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6 + round)));
     }
 }
@@ -571,13 +571,13 @@ fn a_lost_epoch_checkpoint_is_rebuilt_from_the_remote_metadata() {
 fn disabling_does_not_delete_what_another_broker_uploads_later() {
     /// The position of the segment id in a record of this topic.
     const SEGMENT_ID: usize = 31;
-    let (_bucket, home, node) = uploaded(|home| {
-        home.with(METADATA_PARTITIONS, "1")
+    let (_bucket, node_dir, node) = uploaded(|node_dir| {
+        node_dir.with(METADATA_PARTITIONS, "1")
             .with("remote.storage.deletion.enable", "false")
     });
     disable_with_deletion(&node.address);
-    wait_for_metric(&home, "remotedeletelagsegments", 5);
-    let log = fs::read(home.partition_file(METADATA, ".log")).unwrap();
+    wait_for_metric(&node_dir, "remotedeletelagsegments", 5);
+    let log = fs::read(node_dir.partition_file(METADATA, ".log")).unwrap();
     let first = batches(log.into()).next().unwrap().unwrap();
     let record = first.records(Limits::default()).next().unwrap().unwrap();
     let mut value = record.value.unwrap().to_vec();
@@ -585,36 +585,36 @@ fn disabling_does_not_delete_what_another_broker_uploads_later() {
     let records = batch(&[&value], 1, Codec::NONE);
     let response = Wire::connect(&node.address).produce(METADATA, records, -1);
     assert_eq!(response.error_code, 0);
-    wait_for_metric(&home, "remotelogmetadatacount", 6);
-    wait_for_metric(&home, "remotedeletelagsegments", 5);
+    wait_for_metric(&node_dir, "remotelogmetadatacount", 6);
+    wait_for_metric(&node_dir, "remotedeletelagsegments", 5);
 }
 
 #[test]
 fn the_copy_quota_delays_uploads_until_it_is_raised() {
     let key = "remote.log.manager.copy.max.bytes.per.second";
-    let (bucket, home, node) =
-        uploaded(|home| home.with("remote.log.manager.copy.quota.window.num", "600"));
+    let (bucket, node_dir, node) =
+        uploaded(|node_dir| node_dir.with("remote.log.manager.copy.quota.window.num", "600"));
     alter(&node.address, BROKER_CONFIG, key, "1");
-    let is_throttled = || !metrics_page(&home).contains("remote_copy_throttle_time_max 0\n");
-    home.within(TIMEOUT, "a throttle time", is_throttled);
+    let is_throttled = || !metrics_page(&node_dir).contains("remote_copy_throttle_time_max 0\n");
+    node_dir.within(TIMEOUT, "a throttle time", is_throttled);
     produce(&node.address, 2);
-    wait_for_metric(&home, "remotecopylagsegments", 2);
+    wait_for_metric(&node_dir, "remotecopylagsegments", 2);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..5)));
     alter(&node.address, BROKER_CONFIG, key, "1000000");
-    bucket.wait_for(&home, 0..7);
+    bucket.wait_for(&node_dir, 0..7);
 }
 
 /// Makes the brokers of a cluster authenticate to each other, and enables ACLs.
-fn secured(home: Home) -> Home {
+fn secured(node_dir: NodeDir) -> NodeDir {
     let listeners = format!(
         "{},INTERNAL://127.0.0.1:0",
-        home.properties.get("listeners").unwrap()
+        node_dir.properties.get("listeners").unwrap()
     );
     let protocols = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:SASL_PLAINTEXT";
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"broker\" \
         password=\"secret\" user_broker=\"secret\";";
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    home.with("listeners", &listeners)
+    node_dir.with("listeners", &listeners)
         .with("listener.security.protocol.map", protocols)
         .with("inter.broker.listener.name", "INTERNAL")
         .with("sasl.enabled.mechanisms", "PLAIN")
@@ -627,9 +627,9 @@ fn secured(home: Home) -> Home {
 #[test]
 fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     let bucket = Bucket::new();
-    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
-        let home = home.with("remote.storage.upload.max.age.ms", "200");
-        bucket.configure(secured(home))
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        let node_dir = node_dir.with("remote.storage.upload.max.age.ms", "200");
+        bucket.configure(secured(node_dir))
     });
     let client = cluster.client();
     client.create_topic(TOPIC, &[&[1, 2]], 1);
@@ -641,12 +641,12 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
         (sizes(&first).remote_size == 0).then_some(())
     });
     produce(&first, 4);
-    bucket.wait_for(&cluster.homes[0], 0..4);
-    wait_for_offset(&cluster.homes[0], &first, EARLIEST_LOCAL, 4);
+    bucket.wait_for(&cluster.node_dirs[0], 0..4);
+    wait_for_offset(&cluster.node_dirs[0], &first, EARLIEST_LOCAL, 4);
     let (metadata, _) = client.topic(METADATA).unwrap();
     assert!(metadata.iter().all(|p| p.replica_nodes.len() == 3));
     let follower_has_offloaded = || sizes(&cluster.node(2).address).partition_size == 0;
-    cluster.homes[1].within(
+    cluster.node_dirs[1].within(
         TIMEOUT,
         "the follower's local retention",
         follower_has_offloaded,
@@ -655,7 +655,7 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     cluster.stop(1);
     let second = cluster.node(2).address.clone();
     produce(&second, 2);
-    wait_for_offset(&cluster.homes[1], &second, LATEST_TIERED, 5);
+    wait_for_offset(&cluster.node_dirs[1], &second, LATEST_TIERED, 5);
     assert_eq!(bucket.segments(), Some(Vec::from_iter(0..6)));
     assert_eq!(offset(&second, EARLIEST), 0);
 
@@ -666,5 +666,5 @@ fn a_new_leader_continues_the_uploads_and_any_broker_cleans_up() {
     cluster.stop(2);
     delete_topic(&cluster.node(3).address, TOPIC);
     bucket.recover();
-    bucket.wait_for(&cluster.homes[2], 0..0);
+    bucket.wait_for(&cluster.node_dirs[2], 0..0);
 }

@@ -15,7 +15,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{ClientConnection, StreamOwned};
 
 use crate::fetching::{Topic, bytes, only};
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions, batch, produce};
 
 /// `ResourceType.BROKER`.
@@ -74,27 +74,27 @@ impl Authority {
 }
 
 /// Returns a node with TLS on all listeners, and its certificate file.
-fn home(authority: &Authority) -> (Home, String) {
-    let home = Home::new();
-    let ca = home.path().join("ca.pem");
+fn node_dir(authority: &Authority) -> (NodeDir, String) {
+    let node_dir = NodeDir::new();
+    let ca = node_dir.path().join("ca.pem");
     fs::write(&ca, &authority.pem).expect("written");
-    let own = authority.sign(&home.path().join("own.pem"), "node1");
-    let home = home
+    let own = authority.sign(&node_dir.path().join("own.pem"), "node1");
+    let node_dir = node_dir
         .with("listeners", "SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
         .with("listener.security.protocol.map", "SSL:SSL,CONTROLLER:SSL")
         .with("inter.broker.listener.name", "SSL")
         .with("ssl.client.auth", "required")
         .with("ssl.truststore.location", &ca.display().to_string())
         .with("ssl.keystore.location", &own);
-    (home, own)
+    (node_dir, own)
 }
 
 #[test]
 fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     let authority = Authority::new();
-    let (home, _) = home(&authority);
-    let node = home.start();
-    let alice = authority.sign(&home.path().join("alice.pem"), "alice");
+    let (node_dir, _) = node_dir(&authority);
+    let node = node_dir.start();
+    let alice = authority.sign(&node_dir.path().join("alice.pem"), "alice");
     let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&alice)));
     let topic = Topic::new(&mut wire, "t", 1);
     // Alternate batches that are too large to encrypt in one step with small ones.
@@ -117,21 +117,21 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     let mut alert = Vec::new();
     plain.read_to_end(&mut alert).expect("it hears at once");
     assert!(alert.starts_with(&[0x15, 0x03]), "{alert:?}");
-    home.wait_for_log("it does not speak TLS");
+    node_dir.wait_for_log("it does not speak TLS");
     drop(node);
 
-    let node = home.start();
+    let node = node_dir.start();
     let mut nobody = Wire::connect_by(&node.address, &authority.client(None));
     assert!(nobody.try_call(&api_versions(), 3).is_none());
-    home.wait_for_log("it sent no certificate");
+    node_dir.wait_for_log("it sent no certificate");
     node.stop();
 }
 
 #[test]
 fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
     let authority = Authority::new();
-    let (home, own) = home(&authority);
-    let node = home.start();
+    let (node_dir, own) = node_dir(&authority);
+    let node = node_dir.start();
     let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
     // The sizes lie around those of the read buffers, of a TLS record, and of a piece that is encrypted at once.
     let sizes = [1, 500, 16_300, 900_000, 7, 17_400, 131_000, 131_072, 40];
@@ -171,13 +171,13 @@ fn pipelined_requests_and_responses_of_any_size_pass_through_tls() {
 fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let authority = Authority::new();
-    let (home, own) = home(&authority);
+    let (node_dir, own) = node_dir(&authority);
     let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../security/tls/tests/stores");
-    let home = home.with("ssl.enabled.protocols", "TLSv1.2").with(
+    let node_dir = node_dir.with("ssl.enabled.protocols", "TLSv1.2").with(
         "ssl.cipher.suites",
         &format!("{AES_128},TLS_AES_128_GCM_SHA256"),
     );
-    let node = home.start();
+    let node = node_dir.start();
     let is_served = |more: (&str, &str)| {
         let keys = |key: &str| match key {
             "ssl.truststore.certificates" => Some(authority.pem.clone()),
@@ -193,17 +193,17 @@ fn configs_restrict_tls_protocols_ciphers_and_hosts() {
     assert!(!is_served(("ssl.cipher.suites", aes_256)));
     assert!(!is_served(("ssl.enabled.protocols", "TLSv1.3")));
     node.stop();
-    let home = home.with("ssl.endpoint.identification.algorithm", "ldap");
+    let node_dir = node_dir.with("ssl.endpoint.identification.algorithm", "ldap");
     assert!(
-        home.refusal()
+        node_dir.refusal()
             .contains("ssl.endpoint.identification.algorithm=ldap")
     );
     let store = stores.join("trust.p12").display().to_string();
-    let home = home
+    let node_dir = node_dir
         .with("ssl.truststore.location", &store)
         .with("ssl.endpoint.identification.algorithm", "https")
         .with("ssl.truststore.password", "wrong");
-    let refused = home.refusal();
+    let refused = node_dir.refusal();
     assert!(
         refused.contains("ssl.truststore.password is incorrect"),
         "{refused}"
@@ -212,18 +212,18 @@ fn configs_restrict_tls_protocols_ciphers_and_hosts() {
 
 #[test]
 fn tls_on_a_plain_listener_is_named_in_the_log() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect_by(&node.address, &Authority::new().client(None));
     assert!(wire.try_call(&api_versions(), 3).is_none());
-    home.wait_for_log("it speaks TLS, and this listener does not");
+    node_dir.wait_for_log("it speaks TLS, and this listener does not");
 }
 
 #[test]
 fn a_certificate_changes_by_its_key_and_by_its_file() {
     let authority = Authority::new();
-    let (home, own) = home(&authority);
-    let node = home.start();
+    let (node_dir, own) = node_dir(&authority);
+    let node = node_dir.start();
     let client = authority.client(Some(&own));
     let shown = || {
         let mut wire = Wire::connect_by(&node.address, &client);
@@ -239,7 +239,7 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
     let first = shown();
     assert_eq!(first.0, "CN=node1");
     let mut wire = Wire::connect_by(&node.address, &client);
-    let file = |name| home.path().join(name);
+    let file = |name| node_dir.path().join(name);
     let other_name = authority.sign(&file("other.pem"), "node2");
     let stranger = Authority::new().sign(&file("stranger.pem"), "node1");
     let yesterday = SystemTime::now() - Duration::from_secs(86_400);
@@ -259,16 +259,16 @@ fn a_certificate_changes_by_its_key_and_by_its_file() {
     let second = authority.sign(&file("second.pem"), "node1");
     let (code, reason) = wire.alter_config(BROKER, "1", KEYSTORE, Some(&second));
     assert_eq!(code, 0, "{reason:?}");
-    home.within(TIMEOUT, "a certificate by its key", || shown() != first);
+    node_dir.within(TIMEOUT, "a certificate by its key", || shown() != first);
     let by_key = shown();
 
     authority.sign(&file("second.pem"), "node1");
-    home.within(TIMEOUT, "a certificate by its file", || shown() != by_key);
+    node_dir.within(TIMEOUT, "a certificate by its file", || shown() != by_key);
     let by_file = shown();
-    home.wait_for_log("new certificate of CN=node1, valid until");
+    node_dir.wait_for_log("new certificate of CN=node1, valid until");
 
     fs::write(file("second.pem"), "nothing").expect("written");
-    home.wait_for_log("the previous store stays in use");
+    node_dir.wait_for_log("the previous store stays in use");
     assert_eq!(shown(), by_file);
     assert!(wire.is_served(), "an open connection lives on");
     node.stop();
@@ -284,15 +284,15 @@ fn presented(address: &str, client: &ClientTls) -> Option<Vec<u8>> {
 #[test]
 fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     let (authority, second, third) = (Authority::new(), Authority::new(), Authority::new());
-    let (home, own) = home(&authority);
-    let node = home.start();
-    let file = |name| home.path().join(name);
+    let (node_dir, own) = node_dir(&authority);
+    let node = node_dir.start();
+    let file = |name| node_dir.path().join(name);
     let alice = authority.client(Some(&second.sign(&file("alice.pem"), "alice")));
     let bob = authority.client(Some(&third.sign(&file("bob.pem"), "bob")));
     assert_eq!(presented(&node.address, &alice), None);
     fs::write(&own, "garbage").expect("the file is written");
     fs::write(file("ca.pem"), authority.pem.clone() + &second.pem).expect("the file is written");
-    home.within(TIMEOUT, "the new trust store applies", || {
+    node_dir.within(TIMEOUT, "the new trust store applies", || {
         presented(&node.address, &alice).is_some()
     });
 
@@ -302,7 +302,7 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
     let key = "listener.name.ssl.ssl.truststore.location";
     let (code, reason) = wire.alter_config(BROKER, "1", key, Some(&location));
     assert_eq!(code, 0, "{reason:?}");
-    home.within(TIMEOUT, "the configured trust store applies", || {
+    node_dir.within(TIMEOUT, "the configured trust store applies", || {
         presented(&node.address, &bob).is_some()
     });
     assert_eq!(presented(&node.address, &alice), None);
@@ -311,15 +311,15 @@ fn a_bad_key_store_does_not_hold_back_a_new_trust_store() {
 #[test]
 fn the_certificate_and_its_ca_can_change_together() {
     let (first, second) = (Authority::new(), Authority::new());
-    let (home, own) = home(&first);
-    let home = home.with("ssl.allow.ca.changes", "true");
-    let node = home.start();
-    let file = |name| home.path().join(name);
+    let (node_dir, own) = node_dir(&first);
+    let node_dir = node_dir.with("ssl.allow.ca.changes", "true");
+    let node = node_dir.start();
+    let file = |name| node_dir.path().join(name);
     let former = second.client(Some(&first.sign(&file("former.pem"), "former")));
     let current = second.client(Some(&second.sign(&file("current.pem"), "current")));
     second.sign(Path::new(&own), "node1");
     fs::write(file("ca.pem"), &second.pem).expect("the file is written");
-    home.within(TIMEOUT, "both stores apply", || {
+    node_dir.within(TIMEOUT, "both stores apply", || {
         presented(&node.address, &current).is_some()
     });
     assert_eq!(presented(&node.address, &former), None);
@@ -337,12 +337,12 @@ fn write_separate_files(authority: &Authority, dir: &Path) {
 #[test]
 fn separate_key_and_certificate_files_are_reloaded() {
     let authority = Authority::new();
-    let home = Home::new();
-    let dir = home.path().to_owned();
+    let node_dir = NodeDir::new();
+    let dir = node_dir.path().to_owned();
     let renew = || write_separate_files(&authority, &dir);
     renew();
     let reference = |name| format!("${{dir:{}:{name}}}", dir.display());
-    let home = home
+    let node_dir = node_dir
         .with("listeners", "SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
         .with(
             "listener.security.protocol.map",
@@ -360,11 +360,11 @@ fn separate_key_and_certificate_files_are_reloaded() {
             "listener.name.ssl.ssl.keystore.certificate.chain",
             &reference("tls.crt"),
         );
-    let node = home.start();
+    let node = node_dir.start();
     let client = authority.client(None);
     let first = presented(&node.address, &client).expect("the node accepts the client");
     renew();
-    home.within(TIMEOUT, "the renewed certificate applies", || {
+    node_dir.within(TIMEOUT, "the renewed certificate applies", || {
         presented(&node.address, &client).is_some_and(|certificate| certificate != first)
     });
 }
@@ -387,7 +387,7 @@ fn logs_in_to_console(port: u16, authority: &Authority) -> bool {
 #[test]
 fn beside_client_certificates_an_anonymous_listener_is_used_only_if_it_is_named() {
     let [console, registry] = free_ports();
-    let home = home(&Authority::new())
+    let node_dir = node_dir(&Authority::new())
         .0
         .with(
             "listeners",
@@ -401,11 +401,11 @@ fn beside_client_certificates_an_anonymous_listener_is_used_only_if_it_is_named(
         .with("console.listener", &format!("127.0.0.1:{console}"))
         .with("schema.registry.listener", &format!("127.0.0.1:{registry}"));
     let served = || [console, registry].map(|port| TcpStream::connect(("127.0.0.1", port)).is_ok());
-    let node = home.start();
+    let node = node_dir.start();
     assert_eq!(served(), [false; 2]);
     let reason = "listener SSL authenticates its clients";
-    assert_eq!(home.log().matches(reason).count(), 2, "{}", home.log());
-    let file = home.path().join("server.properties").display().to_string();
+    assert_eq!(node_dir.log().matches(reason).count(), 2, "{}", node_dir.log());
+    let file = node_dir.path().join("server.properties").display().to_string();
     for args in [
         &["--bootstrap-server", &node.address][..],
         &[&file, "--bootstrap-server", &node.address],
@@ -418,15 +418,15 @@ fn beside_client_certificates_an_anonymous_listener_is_used_only_if_it_is_named(
         assert_eq!((count, status), (2, 1), "{findings:?}");
     }
     node.stop();
-    let home = home.with("console.login.listener", "NODES");
-    let _node = home.start();
+    let node_dir = node_dir.with("console.login.listener", "NODES");
+    let _node = node_dir.start();
     assert_eq!(served(), [true; 2]);
 }
 
 #[test]
 fn anonymous_users_are_no_longer_served_when_certificates_become_required() {
     let [console, registry] = free_ports();
-    let home = home(&Authority::new())
+    let node_dir = node_dir(&Authority::new())
         .0
         .with(
             "listeners",
@@ -440,24 +440,24 @@ fn anonymous_users_are_no_longer_served_when_certificates_become_required() {
         .with("ssl.client.auth", "none")
         .with("console.listener", &format!("127.0.0.1:{console}"))
         .with("schema.registry.listener", &format!("127.0.0.1:{registry}"));
-    let node = home.start();
+    let node = node_dir.start();
     let served = || {
         [(console, "GET /topics"), (registry, "GET /subjects")].map(|(port, line)| {
             crate::console::request(port, line, "", "").starts_with("HTTP/1.0 200 ")
         })
     };
-    home.within(TIMEOUT, "both serve", || served() == [true; 2]);
+    node_dir.within(TIMEOUT, "both serve", || served() == [true; 2]);
     let key = "listener.name.ssl.ssl.client.auth";
     let result = Wire::connect(&node.address).alter_config(BROKER, "1", key, Some("required"));
     assert_eq!(result.0, 0, "{result:?}");
-    home.within(TIMEOUT, "both refuse", || served() == [false; 2]);
+    node_dir.within(TIMEOUT, "both refuse", || served() == [false; 2]);
 }
 
 #[test]
 fn the_console_follows_separate_key_certificate_and_ca_files() {
     let (first, second) = (Authority::new(), Authority::new());
-    let home = Home::new();
-    let dir = home.path().to_owned();
+    let node_dir = NodeDir::new();
+    let dir = node_dir.path().to_owned();
     let renew = |authority: &Authority| {
         write_separate_files(authority, &dir);
         fs::write(dir.join("ca.crt"), &authority.pem).expect("the file is written");
@@ -465,7 +465,7 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
     renew(&first);
     let [port] = free_ports();
     let reference = |name| format!("${{dir:{}:{name}}}", dir.display());
-    let home = home
+    let node_dir = node_dir
         .with(
             "listeners",
             "PLAINTEXT://127.0.0.1:0,USERS://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -485,10 +485,10 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
         .with("ssl.keystore.certificate.chain", &reference("tls.crt"))
         .with("ssl.truststore.certificates", &reference("ca.crt"))
         .with("console.listener", &format!("https://127.0.0.1:{port}"));
-    let _node = home.start();
-    assert!(logs_in_to_console(port, &first), "{}", home.log());
+    let _node = node_dir.start();
+    assert!(logs_in_to_console(port, &first), "{}", node_dir.log());
     renew(&second);
-    home.within(TIMEOUT, "the console uses the new files", || {
+    node_dir.within(TIMEOUT, "the console uses the new files", || {
         logs_in_to_console(port, &second)
     });
 }
@@ -496,14 +496,14 @@ fn the_console_follows_separate_key_certificate_and_ca_files() {
 #[test]
 fn the_first_client_after_a_start_meets_the_stores_that_were_set_last() {
     let authority = Authority::new();
-    let (home, own) = home(&authority);
-    let node = home.start();
+    let (node_dir, own) = node_dir(&authority);
+    let node = node_dir.start();
     let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
-    let second = authority.sign(&home.path().join("second.pem"), "node1");
+    let second = authority.sign(&node_dir.path().join("second.pem"), "node1");
     assert_eq!(wire.alter_config(BROKER, "1", KEYSTORE, Some(&second)).0, 0);
     node.stop();
     authority.sign(Path::new(&second), "renamed");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect_by(&node.address, &authority.client(Some(&own)));
     assert!(wire.is_served());
     let shown = Certificate::read(&wire.certificate().expect("it has shown one"));
@@ -513,24 +513,24 @@ fn the_first_client_after_a_start_meets_the_stores_that_were_set_last() {
 #[test]
 fn session_tickets_do_not_outlive_the_clients_certificate() {
     let authority = Authority::new();
-    let (home, _) = home(&authority);
-    let node = home.start();
+    let (node_dir, _) = node_dir(&authority);
+    let node = node_dir.start();
     let soon = SystemTime::now() + Duration::from_secs(2);
-    let alice = authority.sign_until(&home.path().join("alice.pem"), "alice", soon);
+    let alice = authority.sign_until(&node_dir.path().join("alice.pem"), "alice", soon);
     // The shared configuration stores session tickets, so each connection resumes the previous session.
     let client = authority.client(Some(&alice));
-    home.within(TIMEOUT, "the client is refused", || {
+    node_dir.within(TIMEOUT, "the client is refused", || {
         let mut wire = Wire::connect_by(&node.address, &client);
         wire.try_call(&api_versions(), 3).is_none()
     });
-    home.wait_for_log("expired");
+    node_dir.wait_for_log("expired");
 }
 
 #[test]
 fn principal_mapping_rules_do_not_apply_with_sasl() {
     let authority = Authority::new();
-    let (home, own) = home(&authority);
-    let home = home
+    let (node_dir, own) = node_dir(&authority);
+    let node_dir = node_dir
         .with(
             "listeners",
             "LOGIN://127.0.0.1:0,SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -545,6 +545,6 @@ fn principal_mapping_rules_do_not_apply_with_sasl() {
             "listener.name.login.ssl.principal.mapping.rules",
             "RULE:^OU=(.*)$/$1/",
         );
-    let node = home.start();
+    let node = node_dir.start();
     assert!(Wire::connect_by(&node.address, &authority.client(Some(&own))).is_served());
 }

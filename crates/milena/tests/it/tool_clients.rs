@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_testkit::Process;
 use tempfile::NamedTempFile;
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -39,10 +39,10 @@ fn member(node: &Node, config: &Path) -> Process {
 
 #[test]
 fn partitions_move_between_members_that_the_coordinator_assigns() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("group.consumer.min.heartbeat.interval.ms", "100")
         .with("group.consumer.heartbeat.interval.ms", "200");
-    let node = home.start();
+    let node = node_dir.start();
     create(&node, "shared", "4");
     let config = NamedTempFile::new().expect("a temporary file");
     std::fs::write(&config, "fetch.max.wait.ms=600000\n").expect("it is written");
@@ -67,10 +67,10 @@ fn partitions_move_between_members_that_the_coordinator_assigns() {
         };
         members.iter().map(counts).sum::<u32>()
     };
-    home.within(LIMIT, "all is read", || read(&[&first, &second]) >= 200);
+    node_dir.within(LIMIT, "all is read", || read(&[&first, &second]) >= 200);
     assert!(second.stop(LIMIT).success(), "{}", second.output());
     let assigned = || first.output().matches("partitions_assigned").count();
-    home.within(LIMIT, "one has all again", || assigned() >= 2);
+    node_dir.within(LIMIT, "one has all again", || assigned() >= 2);
     assert!(first.stop(LIMIT).success(), "{}", first.output());
     assert_eq!(read(&[&first, &second]), 200, "nothing is read twice");
     let all = format!("{}{}", first.output(), second.output());
@@ -109,8 +109,8 @@ fn committed(node: &Node, topic: &str, count: &str) -> (i32, String) {
 
 #[test]
 fn producers_measure_in_transactions_of_either_protocol() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     create(&node, "ledger", "1");
     let sending = |more: &[&str]| {
         let args = [
@@ -144,8 +144,8 @@ fn producers_measure_in_transactions_of_either_protocol() {
 
 #[test]
 fn deleting_a_non_empty_group_exits_with_1() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     create(&node, "read", "1");
     send(&node, "read", "10");
     let mut member = Process::start(
@@ -166,10 +166,10 @@ fn deleting_a_non_empty_group_exits_with_1() {
 
 #[test]
 fn metadata_is_a_tree_of_files() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     create(&node, "orders", "2");
-    let log = home
+    let log = node_dir
         .data()
         .join("__cluster_metadata-0/00000000000000000000.log");
     let shell = |words: &[&str]| {
@@ -198,8 +198,8 @@ fn metadata_is_a_tree_of_files() {
 
 #[test]
 fn replicas_are_compared_until_the_tool_is_stopped() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     create(&node, "copies", "1");
     send(&node, "copies", "10");
     let mut tool = Process::start(

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 
 /// Runs a tool against the node and returns its exit status and output.
 pub fn tool(node: &Node, name: &str, args: &[&str]) -> (i32, String, String) {
@@ -81,8 +81,8 @@ const CONFIGS: &[(&str, i32, &str)] = &[
 
 #[test]
 fn configs_are_altered_and_described() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     tool(&node, "kafka-topics", &["--create", "--topic", "t"]);
     for (line, status, stdout) in CONFIGS {
         let (ended, printed, stderr) = configs(&node, line);
@@ -102,15 +102,15 @@ fn configs_are_altered_and_described() {
 /// `milena_node` logs closed connections at DEBUG, so they appear only while that level is set.
 #[test]
 fn log_levels_are_set_while_the_node_runs() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let (status, printed, stderr) = configs(&node, "--describe --broker-logger 1");
     assert_eq!(status, 0, "{stderr}");
     assert!(
         printed.contains("  milena_node=INFO sensitive=false synonyms={}\n"),
         "{printed}"
     );
-    assert!(!home.log().contains("connection closed"));
+    assert!(!node_dir.log().contains("connection closed"));
     let (status, printed, stderr) = configs(
         &node,
         "--alter --broker-logger 1 --add-config milena_node=DEBUG",
@@ -120,7 +120,7 @@ fn log_levels_are_set_while_the_node_runs() {
         (0, "Completed updating config for broker-logger 1.\n"),
         "{stderr}"
     );
-    home.wait_for_log("connection closed");
+    node_dir.wait_for_log("connection closed");
     let (status, _, stderr) = configs(
         &node,
         "--alter --broker-logger 1 --add-config milena_node=LOUD",
@@ -154,10 +154,10 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
     let [port, controller, nobody] = milena_testkit::free_ports();
     let nowhere = format!("127.0.0.1:{nobody}");
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("listeners", &listeners)
         .with("advertised.listeners", &format!("PLAINTEXT://{nowhere}"));
-    let mut node = home.start();
+    let mut node = node_dir.start();
     // The startup message shows the advertised address.
     node.address = format!("127.0.0.1:{port}");
     let (status, printed, stderr) = tool(
@@ -177,8 +177,8 @@ fn an_advertised_address_that_cannot_be_reached_is_named() {
 
 #[test]
 fn the_cluster_tool_shows_versions_and_unregisters_controllers() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let cluster = |args: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
         command.arg("kafka-cluster").args(args);
@@ -201,12 +201,12 @@ fn the_cluster_tool_shows_versions_and_unregisters_controllers() {
 }
 
 /// Runs `bin/kafka-server-stop.sh` with a `ps` that lists only this node, so that it stops no other.
-fn server_stop(home: &Home, pid: u32, args: &[&str]) -> Output {
-    let bin = home.path().join("bin");
+fn server_stop(node_dir: &NodeDir, pid: u32, args: &[&str]) -> Output {
+    let bin = node_dir.path().join("bin");
     fs::create_dir_all(&bin).expect("a folder");
     let seen = format!(
         "milena kafka-server-start {}/server.properties",
-        home.path().display()
+        node_dir.path().display()
     );
     let text = format!("#!/bin/sh\ncase $1 in ax) echo {pid} {seen} ;; *) echo {seen} ;; esac\n");
     let ps = bin.join("ps");
@@ -227,10 +227,10 @@ fn server_stop(home: &Home, pid: u32, args: &[&str]) -> Output {
 
 #[test]
 fn the_stop_script_stops_only_the_selected_node() {
-    let home = Home::new();
-    let mut node = home.start();
+    let node_dir = NodeDir::new();
+    let mut node = node_dir.start();
     let pid = node.pid();
-    let other = home.path().join("other.properties");
+    let other = node_dir.path().join("other.properties");
     fs::write(&other, "node.id=1\n").expect("it is written");
     for (args, status) in [
         (&["--help"][..], 0),
@@ -241,7 +241,7 @@ fn the_stop_script_stops_only_the_selected_node() {
         (&["--node-id="], 1),
         (&[&other.display().to_string()], 1),
     ] {
-        let ended = server_stop(&home, pid, args).status.code();
+        let ended = server_stop(&node_dir, pid, args).status.code();
         assert_eq!(ended, Some(status), "{args:?}");
     }
     tool(
@@ -249,13 +249,13 @@ fn the_stop_script_stops_only_the_selected_node() {
         "kafka-topics",
         &["--create", "--topic", "still-here"],
     );
-    assert!(!home.log().contains("stopping"), "{}", home.log());
+    assert!(!node_dir.log().contains("stopping"), "{}", node_dir.log());
     // Use a different path to the same file.
-    let file = home.path().join("data/../server.properties");
-    let stopped = server_stop(&home, pid, &[&file.display().to_string()]);
+    let file = node_dir.path().join("data/../server.properties");
+    let stopped = server_stop(&node_dir, pid, &[&file.display().to_string()]);
     assert!(stopped.status.success(), "{stopped:?}");
-    assert!(node.ended_well(), "{}", home.log());
-    assert!(home.log().contains("stopping: SIGTERM"), "{}", home.log());
+    assert!(node.ended_well(), "{}", node_dir.log());
+    assert!(node_dir.log().contains("stopping: SIGTERM"), "{}", node_dir.log());
 }
 
 /// Produces 3000 records twice with `kafka-producer-perf-test`.
@@ -295,8 +295,8 @@ fn measure_producers(node: &Node) {
 
 #[test]
 fn performance_is_measured() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let topic = ["--create", "--topic", "perf", "--partitions", "2"];
     tool(&node, "kafka-topics", &topic);
     measure_producers(&node);
@@ -353,8 +353,8 @@ fn performance_is_measured() {
 
 #[test]
 fn verifiable_clients_print_each_event() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let sending = ["--topic", "told", "--max-messages", "500"];
     let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &sending);
     assert_eq!(status, 0, "{stderr}");
@@ -389,8 +389,8 @@ fn verifiable_clients_print_each_event() {
 
 #[test]
 fn a_missing_topic_is_made_to_measure_and_no_offset_is_invented() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let args = [
         "--topic",
         "new",

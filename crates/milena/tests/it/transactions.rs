@@ -13,22 +13,22 @@ use milena_protocol::{
 };
 use milena_records::batches;
 
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::tools::tool;
 use crate::transactional::*;
 use crate::wire::Wire;
 
 /// A node that rejoins quickly after a kill.
-fn soon_back() -> Home {
-    let home = Home::new().with("broker.session.timeout.ms", "1000");
-    home.with("broker.heartbeat.interval.ms", "200")
+fn soon_back() -> NodeDir {
+    let node_dir = NodeDir::new().with("broker.session.timeout.ms", "1000");
+    node_dir.with("broker.heartbeat.interval.ms", "200")
 }
 
 #[test]
 fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
     for versions in [OLD, NEW] {
-        let home = soon_back();
-        let node = home.start();
+        let node_dir = soon_back();
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         wire.create_topic("in", 1, &[]);
         wire.create_topic("out", 1, &[]);
@@ -65,7 +65,7 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
         assert_eq!(read(&mut wire, "out", 0), ["a", "b", "c"]);
         assert_eq!(offset_of(&mut wire, "in", true), (0, 1));
         node.kill();
-        let node = home.start();
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         wire.log_end("out");
         assert_eq!(committed(&mut wire, "out"), ["a", "c"]);
@@ -75,8 +75,8 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
 
 #[test]
 fn a_fenced_producer_can_do_nothing() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     for (name, versions) in [("old", OLD), ("new", NEW)] {
@@ -118,8 +118,8 @@ fn a_fenced_producer_can_do_nothing() {
 
 #[test]
 fn a_batch_outside_of_its_transaction_is_refused() {
-    let home = Home::new();
-    let node = home.start();
+    let node_dir = NodeDir::new();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let mut old = Producer::start(&node, "old", OLD, 60_000);
@@ -139,8 +139,8 @@ fn a_batch_outside_of_its_transaction_is_refused() {
     assert_eq!(wire.call(&unknown, 5).error_code, mapping);
     node.stop();
     // Without verification the batch is accepted, which leaves a hanging transaction.
-    let home = home.with("transaction.partition.verification.enable", "false");
-    let node = home.start();
+    let node_dir = node_dir.with("transaction.partition.verification.enable", "false");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.log_end("t");
     let mut old = Producer::start(&node, "old", OLD, 60_000);
@@ -162,11 +162,11 @@ fn a_batch_outside_of_its_transaction_is_refused() {
 
 #[test]
 fn a_decided_transaction_is_completed_after_a_crash() {
-    let home = soon_back().with("transaction.state.log.num.partitions", "1");
-    let home = home.with("transaction.state.log.load.buffer.size", "200");
+    let node_dir = soon_back().with("transaction.state.log.num.partitions", "1");
+    let node_dir = node_dir.with("transaction.state.log.load.buffer.size", "200");
     let mut seen = 0;
     for (committed_before, name) in [(true, "kept"), (false, "dropped")] {
-        let node = home.start();
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         if committed_before {
             wire.create_topic("t", 1, &[]);
@@ -185,9 +185,9 @@ fn a_decided_transaction_is_completed_after_a_crash() {
         drop((wire, producer));
         node.kill();
         // Simulate a crash before the markers by removing them and the completion record.
-        cut_last_batch(&home.partition_file("t", ".log"));
-        cut_last_batch(&home.partition_file("__transaction_state", ".log"));
-        let node = home.start();
+        cut_last_batch(&node_dir.partition_file("t", ".log"));
+        cut_last_batch(&node_dir.partition_file("__transaction_state", ".log"));
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         wire.log_end("t");
         ends(&mut wire, name, state);
@@ -217,7 +217,7 @@ fn cut_last_batch(path: &Path) {
 
 #[test]
 fn an_open_transaction_ends_after_its_timeout() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("transaction.max.timeout.ms", "30000")
         .with(
             "transaction.abort.timed.out.transaction.cleanup.interval.ms",
@@ -225,7 +225,7 @@ fn an_open_transaction_ends_after_its_timeout() {
         )
         .with("transaction.state.log.num.partitions", "1")
         .with("transaction.state.log.segment.bytes", "1048576");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let mut producer = Producer::start(&node, "slow", NEW, 300);
@@ -246,13 +246,13 @@ fn an_open_transaction_ends_after_its_timeout() {
 
 #[test]
 fn an_unused_transactional_id_is_forgotten() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("transactional.id.expiration.ms", "300")
         .with(
             "transaction.remove.expired.transaction.cleanup.interval.ms",
             "50",
         );
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let producer = Producer::start(&node, "once", NEW, 60_000);
     ends(&mut wire, "once", "Some(TransactionalIdNotFound)");
@@ -268,8 +268,8 @@ fn an_unused_transactional_id_is_forgotten() {
 
 #[test]
 fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
-    let home = Home::new().with("transaction.partition.verification.enable", "false");
-    let node = home.start();
+    let node_dir = NodeDir::new().with("transaction.partition.verification.enable", "false");
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let mut hangs = Producer::start(&node, "hangs", OLD, 60_000);
@@ -356,10 +356,10 @@ fn known(wire: &mut Wire, topic: &str) -> Vec<i64> {
 
 #[test]
 fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("producer.id.expiration.ms", "300")
         .with("producer.id.expiration.check.interval.ms", "50");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
     let mut silent = Producer::start(&node, "silent", NEW, 60_000);
@@ -384,10 +384,10 @@ fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
 
 #[test]
 fn a_transaction_of_two_phases_has_no_timeout() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("unstable.api.versions.enable", "true")
         .with("transaction.two.phase.commit.enable", "true");
-    let node = home.start();
+    let node = node_dir.start();
     let mut producer = Producer::start(&node, "two-phases", NEW, 60_000);
     let mut init = |enable2_pc| {
         let request = InitProducerIdRequest {

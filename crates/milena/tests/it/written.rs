@@ -15,7 +15,7 @@ use milena_protocol::{DeleteRecordsRequest, MetadataRequest, OffsetCommitRequest
 use milena_records::Codec;
 
 use crate::keys::{files, without};
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::transactional::now_ms;
 use crate::wire::{Wire, batch};
 
@@ -27,8 +27,8 @@ const WATERMARKS: &str = "replication-offset-checkpoint";
 const STARTS: &str = "log-start-offset-checkpoint";
 
 /// The checkpointed offset of a topic's partition 0, or 0 if it has none.
-fn noted(home: &Home, file: &str, topic: &str) -> i64 {
-    let text = fs::read_to_string(home.data().join(file)).unwrap_or_default();
+fn noted(node_dir: &NodeDir, file: &str, topic: &str) -> i64 {
+    let text = fs::read_to_string(node_dir.data().join(file)).unwrap_or_default();
     let prefix = format!("{topic} 0 ");
     let offset = text.lines().find_map(|line| line.strip_prefix(&prefix));
     offset.map_or(0, |offset| offset.parse().expect("an offset"))
@@ -42,23 +42,23 @@ fn send(wire: &mut Wire, topic: &str) {
 /// By default these files are written every minute, and the high watermarks every five seconds.
 #[test]
 fn checkpoints_are_written_at_the_configured_intervals() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("log.flush.offset.checkpoint.interval.ms", "50")
         .with("log.flush.start.offset.checkpoint.interval.ms", "50")
         .with("replica.high.watermark.checkpoint.interval.ms", "50");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[("internal.segment.bytes", "100")]);
     let mut sent = 0;
-    home.within(SOON, "ten high watermarks", || {
-        if noted(&home, WATERMARKS, "t") == sent {
+    node_dir.within(SOON, "ten high watermarks", || {
+        if noted(&node_dir, WATERMARKS, "t") == sent {
             send(&mut wire, "t");
             sent += 1;
         }
         sent > 10
     });
-    home.within(SOON, "what closed segments have is safe", || {
-        noted(&home, RECOVERY, "t") > 8
+    node_dir.within(SOON, "what closed segments have is safe", || {
+        noted(&node_dir, RECOVERY, "t") > 8
     });
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
@@ -71,7 +71,7 @@ fn checkpoints_are_written_at_the_configured_intervals() {
         timeout_ms: 10_000,
     };
     assert_eq!(wire.call(&request, 2).topics[0].partitions[0].error_code, 0);
-    home.within(SOON, "the start", || noted(&home, STARTS, "t") == 3);
+    node_dir.within(SOON, "the start", || noted(&node_dir, STARTS, "t") == 3);
 }
 
 /// By default, snapshots are taken every hour and retained for a week.
@@ -81,15 +81,15 @@ fn snapshots_of_metadata_come_by_time_and_go_by_size_and_age() {
         ("metadata.max.retention.bytes", "metadata.max.retention.ms"),
         ("metadata.max.retention.ms", "metadata.max.retention.bytes"),
     ] {
-        let home = Home::new()
+        let node_dir = NodeDir::new()
             .with("metadata.log.max.snapshot.interval.ms", "100")
             .with(key, "1")
             .with(other, "-1");
-        let node = home.start();
+        let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
-        let dir = home.data().join("__cluster_metadata-0");
+        let dir = node_dir.data().join("__cluster_metadata-0");
         let (mut seen, mut topics) = (BTreeSet::new(), 0..);
-        home.within(SOON, key, || {
+        node_dir.within(SOON, key, || {
             let topic = topics.next().expect("there is no end");
             wire.create_topic(&format!("topic-{topic}"), 1, &[]);
             let there = files(&dir, ".checkpoint");
@@ -102,7 +102,7 @@ fn snapshots_of_metadata_come_by_time_and_go_by_size_and_age() {
 }
 
 /// Commits an offset with metadata, retrying until the coordinator is available.
-fn commit(home: &Home, wire: &mut Wire, note: &str) -> ErrorCode {
+fn commit(node_dir: &NodeDir, wire: &mut Wire, note: &str) -> ErrorCode {
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
@@ -123,7 +123,7 @@ fn commit(home: &Home, wire: &mut Wire, note: &str) -> ErrorCode {
         ..Default::default()
     };
     let mut code = ErrorCode::None;
-    home.within(SOON, "the coordinator serves", || {
+    node_dir.within(SOON, "the coordinator serves", || {
         let _ = wire.call(&find, 4);
         let error_code = wire.call(&request, 8).topics[0].partitions[0].error_code;
         code = ErrorCode::from_code(error_code).expect("a code of Kafka");
@@ -139,20 +139,20 @@ fn commit(home: &Home, wire: &mut Wire, note: &str) -> ErrorCode {
 
 #[test]
 fn notes_at_offsets_are_bounded_and_compressed() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("offset.metadata.max.bytes", "10000")
         .with("offsets.topic.compression.codec", "1");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    let long = commit(&home, &mut wire, &"n".repeat(10_001));
+    let long = commit(&node_dir, &mut wire, &"n".repeat(10_001));
     assert_eq!(long, ErrorCode::OffsetMetadataTooLarge);
     assert_eq!(
-        commit(&home, &mut wire, &"n".repeat(10_000)),
+        commit(&node_dir, &mut wire, &"n".repeat(10_000)),
         ErrorCode::None
     );
     node.stop();
-    let dirs = fs::read_dir(home.data()).expect("it is there");
+    let dirs = fs::read_dir(node_dir.data()).expect("it is there");
     let dirs = dirs.map(|dir| dir.expect("an entry").path());
     let offsets = dirs.filter(|dir| dir.to_string_lossy().contains("__consumer_offsets-"));
     let sizes = offsets.flat_map(|dir| files(&dir, ".log"));
@@ -162,10 +162,10 @@ fn notes_at_offsets_are_bounded_and_compressed() {
 
 #[test]
 fn a_group_assigns_as_often_as_the_broker_allows() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("group.consumer.min.assignment.interval.ms", "500")
         .with("group.consumer.max.assignment.interval.ms", "2000");
-    let node = home.start();
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let invalid = ErrorCode::InvalidConfig.code();
     for (value, code) in [("499", invalid), ("500", 0), ("2000", 0), ("2001", invalid)] {
@@ -177,9 +177,9 @@ fn a_group_assigns_as_often_as_the_broker_allows() {
 
 #[test]
 fn a_node_may_have_its_id_by_the_old_name() {
-    let home = without(Home::unformatted(), "node.id").with("broker.id", "7");
-    home.format(&Uuid([7; 16]).to_string());
-    let node = home.start();
+    let node_dir = without(NodeDir::unformatted(), "node.id").with("broker.id", "7");
+    node_dir.format(&Uuid([7; 16]).to_string());
+    let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let response = wire.call(&MetadataRequest::default(), 12);
     assert_eq!(response.brokers[0].node_id, 7);

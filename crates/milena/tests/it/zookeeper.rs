@@ -15,7 +15,7 @@ use milena_zookeeper::simulated::{Connection, ZooKeeper};
 use milena_zookeeper::{Mode, Request};
 
 use crate::cluster::{all_caught_up, create, describe, until};
-use crate::node::{Home, TIMEOUT};
+use crate::node::{NodeDir, TIMEOUT};
 use crate::replication::network::Spaces;
 use crate::wire::Wire;
 
@@ -96,9 +96,9 @@ fn converse(mut stream: TcpStream, tree: &Tree, ended: &AtomicBool) {
     }
 }
 
-fn home(port: u16) -> Home {
-    let mut home = Home::unformatted();
-    let data = home.data().display().to_string();
+fn node_dir(port: u16) -> NodeDir {
+    let mut node_dir = NodeDir::unformatted();
+    let data = node_dir.data().display().to_string();
     let mut properties = Properties::default();
     for (key, value) in [
         ("zookeeper.connect", &*format!("127.0.0.1:{port}/kafka")),
@@ -109,8 +109,8 @@ fn home(port: u16) -> Home {
     ] {
         properties.set(key, value);
     }
-    home.properties = properties;
-    home
+    node_dir.properties = properties;
+    node_dir
 }
 
 fn metadata(address: &str) -> MetadataResponse {
@@ -139,8 +139,8 @@ fn a_zookeeper_is_a_phone_book() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
     let port = zookeeper.port;
-    let homes = [home(port), home(port), home(port)];
-    let started = homes.each_ref().map(Home::spawn);
+    let node_dirs = [node_dir(port), node_dir(port), node_dir(port)];
+    let started = node_dirs.each_ref().map(NodeDir::spawn);
     let [first, second, third] = started.map(|node| node.wait_ready());
     until("all three are there", || {
         (metadata(&first.address).brokers.len() == 3).then_some(())
@@ -162,15 +162,15 @@ fn a_zookeeper_is_a_phone_book() {
     };
     other.call(session, &request).expect("it is made");
     drop(other);
-    let is_logged = |home: &Home| home.log().contains("not read: strange.");
+    let is_logged = |node_dir: &NodeDir| node_dir.log().contains("not read: strange.");
     until("the stranger is removed and named", || {
         let is_gone = listed(&tree, strange).is_none();
-        (is_gone && homes.iter().any(is_logged)).then_some(())
+        (is_gone && node_dirs.iter().any(is_logged)).then_some(())
     });
     drop(zookeeper);
     assert_eq!(create(&second.address, "unseen"), 0);
     third.stop();
-    let third = homes[2].start();
+    let third = node_dirs[2].start();
     // A node serves only after it has loaded the metadata, so its first response must be correct.
     assert_eq!(metadata(&third.address).topics.len(), 2);
     until("it knows both leaders", || {
@@ -181,7 +181,7 @@ fn a_zookeeper_is_a_phone_book() {
     until("what was missed is shown", || {
         listed(&tree, "/kafka/brokers/topics/unseen")
     });
-    let late = home(port);
+    let late = node_dir(port);
     assert_eq!(metadata(&late.start().address).topics.len(), 2);
     println!("zookeeper: 4 nodes, 2 topics, 1 absence");
 }
@@ -190,9 +190,9 @@ fn a_zookeeper_is_a_phone_book() {
 fn a_second_node_becomes_a_voter_only_with_a_third() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
-    let homes = [(); 3].map(|()| home(zookeeper.port));
-    let first = homes[0].start();
-    let second = homes[1].start();
+    let node_dirs = [(); 3].map(|()| node_dir(zookeeper.port));
+    let first = node_dirs[0].start();
+    let second = node_dirs[1].start();
     until("both have the metadata", || {
         all_caught_up(&first.address, 2)
     });
@@ -201,7 +201,7 @@ fn a_second_node_becomes_a_voter_only_with_a_third() {
     assert_eq!(describe(&first.address).current_voters.len(), 1);
     second.kill();
     assert_eq!(create(&first.address, "alone"), 0);
-    let _others = [&homes[1], &homes[2]].map(Home::start);
+    let _others = [&node_dirs[1], &node_dirs[2]].map(NodeDir::start);
     until("there are three voters", || {
         (describe(&first.address).current_voters.len() == 3).then_some(())
     });
@@ -211,14 +211,14 @@ fn a_second_node_becomes_a_voter_only_with_a_third() {
 fn a_new_node_does_not_get_the_id_of_a_stopped_broker() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
-    let homes = [(); 3].map(|()| home(zookeeper.port));
-    let first = homes[0].start();
-    homes[1].start().stop();
+    let node_dirs = [(); 3].map(|()| node_dir(zookeeper.port));
+    let first = node_dirs[0].start();
+    node_dirs[1].start().stop();
     first.stop();
     tree.lock().expect("no panic while held").forget();
-    let _first = homes[0].start();
-    let _new = homes[2].start();
-    let meta = std::fs::read_to_string(homes[2].data().join("meta.properties"));
+    let _first = node_dirs[0].start();
+    let _new = node_dirs[2].start();
+    let meta = std::fs::read_to_string(node_dirs[2].data().join("meta.properties"));
     let meta = meta.expect("the directory is formatted");
     assert!(meta.contains("node.id=1003"), "{meta}");
 }
@@ -228,18 +228,18 @@ fn a_new_node_does_not_found_a_cluster_in_a_zookeeper_that_has_just_come_back_em
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
     let port = zookeeper.port;
-    let (old_home, new_home) = (home(port), home(port));
-    let old = old_home.start();
+    let (old_dir, new_dir) = (node_dir(port), node_dir(port));
+    let old = old_dir.start();
     // The pause makes the new node the first to connect.
     old.pause();
     drop(zookeeper);
     tree.lock().expect("no panic while held").forget();
     let starting_zookeeper = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
-    let new = new_home.spawn();
+    let new = new_dir.spawn();
     drop(starting_zookeeper.accept().expect("the new node connects"));
     drop(starting_zookeeper);
     let _zookeeper = Server::start(&tree, port);
-    new_home.wait_for_log("existing nodes may still register");
+    new_dir.wait_for_log("existing nodes may still register");
     old.resume();
     let new = new.wait_ready();
     assert_eq!(
@@ -253,10 +253,10 @@ fn a_controller_keeps_its_stored_port() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
     let [broker, stored] = milena_testkit::free_ports();
-    let home = home(zookeeper.port).with("listeners", &format!("PLAINTEXT://127.0.0.1:{broker}"));
+    let node_dir = node_dir(zookeeper.port).with("listeners", &format!("PLAINTEXT://127.0.0.1:{broker}"));
     let own = format!("identity=264ArAIOSASfhPoEOzGEVA\ncontroller.port={stored}\n");
-    std::fs::write(home.data().join("zookeeper.properties"), own).expect("it is written");
-    let _node = home.start();
+    std::fs::write(node_dir.data().join("zookeeper.properties"), own).expect("it is written");
+    let _node = node_dir.start();
     assert!(Wire::connect(&format!("127.0.0.1:{stored}")).is_served());
 }
 
@@ -274,14 +274,14 @@ fn a_dry_run_states_the_limit_of_a_small_cluster() {
         old.call(session, &request).expect("it is created");
     }
     drop(old);
-    let home = Home::unformatted();
+    let node_dir = NodeDir::unformatted();
     let meta = format!("version=0\nbroker.id=1\ncluster.id={id}\n");
-    std::fs::write(home.data().join("meta.properties"), meta).expect("it is written");
-    let file = home.path().join("old.properties");
+    std::fs::write(node_dir.data().join("meta.properties"), meta).expect("it is written");
+    let file = node_dir.path().join("old.properties");
     let text = format!(
         "zookeeper.connect=127.0.0.1:{}\nlisteners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}\n",
         zookeeper.port,
-        home.data().display()
+        node_dir.data().display()
     );
     std::fs::write(&file, text).expect("it is written");
     let mut tool = Command::new(env!("CARGO_BIN_EXE_milena"));
@@ -304,12 +304,12 @@ fn nodes_form_a_cluster_over_ipv6() {
     }
     let tree = Tree::default();
     let zookeeper = Server::at("::1", &tree, 0);
-    let homes = [(); 3].map(|()| {
-        home(0)
+    let node_dirs = [(); 3].map(|()| {
+        node_dir(0)
             .with("zookeeper.connect", &format!("[::1]:{}", zookeeper.port))
             .with("listeners", "PLAINTEXT://[::1]:0")
     });
-    let nodes = homes.each_ref().map(Home::spawn);
+    let nodes = node_dirs.each_ref().map(NodeDir::spawn);
     let nodes = nodes.map(|node| node.wait_ready());
     until("all three are there", || {
         (metadata(&nodes[0].address).brokers.len() == 3).then_some(())
@@ -326,13 +326,13 @@ fn a_new_cluster_begins_with_the_scram_users_of_its_file() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
     let user = "SCRAM-SHA-256=[name=alice,password=sesame]";
-    let home = home(zookeeper.port).with("zookeeper.add.scram.1", user);
-    let node = home.start();
+    let node_dir = node_dir(zookeeper.port).with("zookeeper.add.scram.1", user);
+    let node = node_dir.start();
     let all = DescribeUserScramCredentialsRequest { users: None };
     let users = Wire::connect(&node.address).call(&all, 0).results;
     assert!(matches!(&users[..], [alice] if alice.user == *"alice"));
-    assert!(!home.log().contains("sesame") && !home.log().contains("obsolete keys"));
-    assert!(!home.log().contains("ignoring a stored"));
+    assert!(!node_dir.log().contains("sesame") && !node_dir.log().contains("obsolete keys"));
+    assert!(!node_dir.log().contains("ignoring a stored"));
 }
 
 #[test]
@@ -351,7 +351,7 @@ fn the_zookeeper_flag_gets_a_hint_to_use_bootstrap_server() {
 fn two_clusters_never_share_a_tree() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
-    let (first, second) = (home(zookeeper.port), home(zookeeper.port));
+    let (first, second) = (node_dir(zookeeper.port), node_dir(zookeeper.port));
     first.start().stop();
     tree.lock().expect("no panic while held").forget();
     let other = second.start();
@@ -379,12 +379,12 @@ fn two_clusters_never_share_a_tree() {
 fn an_old_broker_with_a_wrong_path_changes_nothing() {
     let tree = Tree::default();
     let zookeeper = Server::start(&tree, 0);
-    let home = home(zookeeper.port);
-    let meta = home.data().join("meta.properties");
+    let node_dir = node_dir(zookeeper.port);
+    let meta = node_dir.data().join("meta.properties");
     let text = "version=0\nbroker.id=1\ncluster.id=264ArAIOSASfhPoEOzGEVA\n";
-    std::fs::create_dir_all(home.data()).expect("it is made");
+    std::fs::create_dir_all(node_dir.data()).expect("it is made");
     std::fs::write(&meta, text).expect("it is written");
-    let refused = home.refusal();
+    let refused = node_dir.refusal();
     for word in [
         "264ArAIOSASfhPoEOzGEVA",
         "zookeeper.connect",
@@ -398,8 +398,8 @@ fn an_old_broker_with_a_wrong_path_changes_nothing() {
 }
 
 /// Returns the port in a node's properties file.
-fn port_of(home: &Home) -> u16 {
-    let connect = home.properties.get("zookeeper.connect").expect("it is set");
+fn port_of(node_dir: &NodeDir) -> u16 {
+    let connect = node_dir.properties.get("zookeeper.connect").expect("it is set");
     let port = connect.split([':', '/']).nth(1);
     port.and_then(|port| port.parse().ok()).expect("a port")
 }
@@ -415,7 +415,7 @@ fn containers_may_all_advertise_the_same_address() {
     let (tree, own) = (Tree::default(), spaces.address(254));
     let zookeeper = Server::at(&own, &tree, 0);
     let container = |id| {
-        let home = home(0)
+        let node_dir = node_dir(0)
             .with("zookeeper.connect", &format!("{own}:{}", zookeeper.port))
             .with("listeners", "PLAINTEXT://:9092,CONTAINERS://:0")
             .with(
@@ -427,10 +427,10 @@ fn containers_may_all_advertise_the_same_address() {
                 "PLAINTEXT:PLAINTEXT,CONTAINERS:PLAINTEXT",
             )
             .with("inter.broker.listener.name", "CONTAINERS");
-        spaces.within(home, id)
+        spaces.within(node_dir, id)
     };
-    let homes = [1, 2, 3].map(container);
-    let nodes = homes.each_ref().map(Home::spawn);
+    let node_dirs = [1, 2, 3].map(container);
+    let nodes = node_dirs.each_ref().map(NodeDir::spawn);
     let _nodes = nodes.map(|node| node.wait_ready());
     let brokers = || metadata(&format!("{}:9092", spaces.address(2))).brokers;
     until("all three are there", || {
@@ -442,8 +442,8 @@ fn containers_may_all_advertise_the_same_address() {
     let expected = ["127.0.0.1".to_owned(), spaces.address(1), spaces.address(3)];
     assert_eq!(hosts, BTreeSet::from(expected));
     // All partitions are reachable from inside each container.
-    let run = |home: &Home, line: &str, typed: &str| {
-        let space = home.namespace.as_ref().expect("it has one");
+    let run = |node_dir: &NodeDir, line: &str, typed: &str| {
+        let space = node_dir.namespace.as_ref().expect("it has one");
         let mut child = Command::new("ip")
             .args(["netns", "exec", space, env!("CARGO_BIN_EXE_milena")])
             .args(line.split(' '))
@@ -460,16 +460,16 @@ fn containers_may_all_advertise_the_same_address() {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let create = "kafka-topics --create --topic t --partitions 6 --replication-factor 3";
-    run(&homes[0], create, "");
+    run(&node_dirs[0], create, "");
     let lines: Vec<String> = (100..130).map(|n| n.to_string()).collect();
     run(
-        &homes[1],
+        &node_dirs[1],
         "kafka-console-producer --topic t",
         &(lines.join("\n") + "\n"),
     );
-    for home in &homes {
+    for node_dir in &node_dirs {
         let read = "kafka-console-consumer --topic t --from-beginning --max-messages 30 --timeout-ms 30000";
-        let read = run(home, read, "");
+        let read = run(node_dir, read, "");
         let mut read: Vec<&str> = read.lines().collect();
         read.sort_unstable();
         assert_eq!(read, lines);

@@ -10,8 +10,8 @@ pub fn run() -> Result<(), String> {
     if !is_root() {
         return Ok(());
     }
-    let home = milena_testkit::temp_dir();
+    let temp_dir = milena_testkit::temp_dir();
     let binary = format!("linux/{}={}", Platform::own().arch, milena()?.display());
-    let dir = home.path().display().to_string();
+    let dir = temp_dir.path().display().to_string();
     dist::run(&["--only", "archive", "--binary", &binary, &dir].map(String::from))
 }

@@ -222,8 +222,8 @@ pub fn run() -> Result<(), String> {
     if !is_root() {
         return Ok(());
     }
-    let home = milena_testkit::temp_dir();
-    let root = make_root(home.path())?;
+    let temp_dir = milena_testkit::temp_dir();
+    let root = make_root(temp_dir.path())?;
     for (image, start, variables) in SETS {
         forget_data(&root)?;
         let output = contain(&root, start, USE, variables)?;
@@ -284,8 +284,8 @@ fn time_first_record(root: &Path) -> Result<(), String> {
 }
 
 /// Builds the image's root file system, in which the container's and ZooKeeper's host names resolve.
-pub fn make_root(home: &Path) -> Result<PathBuf, String> {
-    let root = home.join("root");
+pub fn make_root(temp_dir: &Path) -> Result<PathBuf, String> {
+    let root = temp_dir.join("root");
     let binary = milena()?;
     let built = Command::new(files::root().join("docker/image"))
         .args(["--binary".as_ref(), binary.as_os_str(), "--tools".as_ref()])

@@ -131,7 +131,7 @@ fn back_up_and_restore(cluster: &mut Cluster) -> Result<(), String> {
     cluster.ports = milena_testkit::free_ports();
     for id in NODES {
         cluster.shell(id, line(BACKUP, "tar -c")?)?;
-        fs::remove_dir_all(cluster.home(id).join("data")).map_err(text)?;
+        fs::remove_dir_all(cluster.node_dir(id).join("data")).map_err(text)?;
         cluster.shell(id, line(BACKUP, "tar -x")?)?;
         cluster.write_properties(id)?;
     }
@@ -174,7 +174,7 @@ fn secure(cluster: &mut Cluster) -> Result<(), String> {
 fn replace_controller(cluster: &mut Cluster) -> Result<(), String> {
     let old = cluster.shell(3, "sed -n 's/^directory.id=//p' data/meta.properties")?;
     cluster.stop(3, End::Killed)?;
-    fs::remove_dir_all(cluster.home(3).join("data")).map_err(text)?;
+    fs::remove_dir_all(cluster.node_dir(3).join("data")).map_err(text)?;
     cluster.shell(3, line(REPLACE, "--no-initial-controllers")?)?;
     cluster.start(&[3])?;
     cluster.shell(3, line(REPLACE, "describe --replication")?)?;
@@ -241,7 +241,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn home(&self, id: usize) -> PathBuf {
+    fn node_dir(&self, id: usize) -> PathBuf {
         self.dir.path().join(format!("kafka{id}"))
     }
 
@@ -251,9 +251,9 @@ impl Cluster {
             .replace("://kafka1:", "://:")
             .replace("://:", &format!("://kafka{id}:"))
             .replace("metrics.listener=:9404", "metrics.listener=127.0.0.1:0");
-        fs::create_dir_all(self.home(id)).map_err(text)?;
+        fs::create_dir_all(self.node_dir(id)).map_err(text)?;
         fs::write(
-            self.home(id).join("server.properties"),
+            self.node_dir(id).join("server.properties"),
             self.localized(id, &own),
         )
         .map_err(text)
@@ -272,7 +272,7 @@ impl Cluster {
         text = text
             .replace("localhost:9092", "kafka1:9092")
             .replace("/etc/kafka", &self.dir.path().display().to_string())
-            .replace("/var/lib/kafka", &self.home(id).display().to_string());
+            .replace("/var/lib/kafka", &self.node_dir(id).display().to_string());
         self.ports
             .iter()
             .enumerate()
@@ -286,7 +286,7 @@ impl Cluster {
         let (variables, script) = (&self.variables, self.localized(id, script));
         let script = format!("milena() {{ \"$MILENA\" \"$@\"; }}\n{variables}\n{script}");
         let mut bash = Command::new("bash");
-        bash.args(["-ec", &script]).current_dir(self.home(id));
+        bash.args(["-ec", &script]).current_dir(self.node_dir(id));
         bash.env("MILENA", std::path::absolute(milena()?).map_err(text)?);
         Ok(bash)
     }
@@ -353,8 +353,8 @@ impl Cluster {
     fn start(&mut self, ids: &[usize]) -> Result<(), String> {
         let mut started = Vec::new();
         for &id in ids {
-            let command = command(Maker::Milena, &self.home(id).join("server.properties"))?;
-            let log = self.home(id).join("server.log");
+            let command = command(Maker::Milena, &self.node_dir(id).join("server.properties"))?;
+            let log = self.node_dir(id).join("server.log");
             started.push((id, Server::launch(Maker::Milena, command, &log)?));
         }
         for (id, mut server) in started {

@@ -60,9 +60,9 @@ pub fn run() -> Result<(), String> {
         println!("  not run: it takes root, dpkg and systemd-nspawn");
         return Ok(());
     }
-    let home = milena_testkit::temp_dir();
-    let package = make(home.path())?;
-    let output = package::boot(&package, USE, home.path())?;
+    let temp_dir = milena_testkit::temp_dir();
+    let package = make(temp_dir.path())?;
+    let output = package::boot(&package, USE, temp_dir.path())?;
     if !output.contains("\nall-is-well\n") {
         return Err(format!("the package: {output}"));
     }
@@ -70,9 +70,9 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn make(home: &Path) -> Result<PathBuf, String> {
+fn make(temp_dir: &Path) -> Result<PathBuf, String> {
     let tools = milena()?;
-    let binary = home.join("milena");
+    let binary = temp_dir.join("milena");
     let strip = Command::new("strip")
         .arg("-o")
         .args([&binary, &tools])
@@ -85,5 +85,5 @@ fn make(home: &Path) -> Result<PathBuf, String> {
         binary,
         tools,
     };
-    package::make(&built, "none", home)
+    package::make(&built, "none", temp_dir)
 }

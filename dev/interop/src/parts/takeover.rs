@@ -199,8 +199,8 @@ fn classic() -> Result<(), String> {
         println!("  the classic file is left out: only root can make namespaces");
         return Ok(());
     }
-    let home = milena_testkit::temp_dir();
-    let root = make_root(home.path())?;
+    let temp_dir = milena_testkit::temp_dir();
+    let root = make_root(temp_dir.path())?;
     let beside = PathBuf::from(format!("{}.zookeeper", root.display()));
     let mut zookeeper = ZooKeeper::start_in(OLD, beside)?;
     let data = root.join("kafka/kafka-logs-9a8b7c6d5e4f");
@@ -209,7 +209,7 @@ fn classic() -> Result<(), String> {
         data.display()
     );
     let connect = format!("127.0.0.1:{}", zookeeper.port);
-    let mut old = OldBroker::start("2.5.0", &home.path().join("old"), -1, &connect, &more)?;
+    let mut old = OldBroker::start("2.5.0", &temp_dir.path().join("old"), -1, &connect, &more)?;
     let at = old.address();
     use_old(&at)?;
     old.stop()?;
@@ -262,12 +262,12 @@ fn back_in_a_container(root: &Path, variables: &[&str]) -> Result<(), String> {
 
 /// Migrates three 3.9.2 nodes. The one that stopped last has the most records and restarts last.
 fn three() -> Result<(), String> {
-    let home = milena_testkit::temp_dir();
-    let zookeeper = ZooKeeper::start_in(NEW, home.path().join("zookeeper"))?;
+    let temp_dir = milena_testkit::temp_dir();
+    let zookeeper = ZooKeeper::start_in(NEW, temp_dir.path().join("zookeeper"))?;
     let connect = format!("127.0.0.1:{}", zookeeper.port);
     let mut nodes: Vec<OldBroker> = Vec::new();
     for id in 1..=3 {
-        let dir = home.path().join(id.to_string());
+        let dir = temp_dir.path().join(id.to_string());
         let more = format!(
             "log.dirs={0}/a,{0}/b\nsuper.users=User:ANONYMOUS\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer",
             dir.display()

@@ -193,8 +193,8 @@ pub fn run() -> Result<(), String> {
     if !is_root() {
         return Ok(());
     }
-    let home = milena_testkit::temp_dir();
-    let root = make_root(home.path())?;
+    let temp_dir = milena_testkit::temp_dir();
+    let root = make_root(temp_dir.path())?;
     let secrets = root.join("etc/kafka/secrets");
     succeed(Command::new("sh").args(["-c", KEY_STORE]).arg(secrets))?;
     MODULES.iter().try_for_each(|module| replay(&root, module))

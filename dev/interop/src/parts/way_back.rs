@@ -11,15 +11,15 @@ pub fn run() -> Result<(), String> {
 }
 
 fn there_and_back(version: &'static str, brokers: i32) -> Result<(), String> {
-    let home = milena_testkit::temp_dir();
-    let zookeeper = ZooKeeper::start_in(OLD, home.path().join("zookeeper"))?;
+    let temp_dir = milena_testkit::temp_dir();
+    let zookeeper = ZooKeeper::start_in(OLD, temp_dir.path().join("zookeeper"))?;
     let connect = format!("127.0.0.1:{}", zookeeper.port);
     // A 1.0 broker needs older tools.
     let is_oldest = version == "1.0.2";
     let tools = if is_oldest { "2.5.0" } else { version };
     let mut nodes = Vec::new();
     for id in 1..=brokers {
-        let dir = home.path().join(id.to_string());
+        let dir = temp_dir.path().join(id.to_string());
         let more = format!(
             "log.dirs={0}/a,{0}/b\noffsets.topic.replication.factor={brokers}\n\
              transaction.state.log.replication.factor={brokers}",

@@ -56,7 +56,6 @@ const EXCEPTIONS: &[&str] = &[
     "standing",
     "duties",
     "duty",
-    "lone",
     "anew",
     "mend",
     "mended",
@@ -67,7 +66,6 @@ const EXCEPTIONS: &[&str] = &[
     "whom",
     "most",
     "ends",
-    "Home",
 ];
 
 static BANNED: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {

@@ -172,8 +172,8 @@ mod tests {
         }
     }
 
-    fn start(cluster: &Fake, home: &Path, new_id: Option<&str>) -> Result<Start, String> {
-        let data_dir = &home.join("data");
+    fn start(cluster: &Fake, temp: &Path, new_id: Option<&str>) -> Result<Start, String> {
+        let data_dir = &temp.join("data");
         decide(cluster, &Volume { data_dir }, new_id)
     }
 
@@ -182,10 +182,10 @@ mod tests {
     }
 
     fn formatted(meta: &str) -> tempfile::TempDir {
-        let home = empty();
-        fs::create_dir(home.path().join("data")).unwrap();
-        fs::write(home.path().join("data/meta.properties"), meta).unwrap();
-        home
+        let temp = empty();
+        fs::create_dir(temp.path().join("data")).unwrap();
+        fs::write(temp.path().join("data/meta.properties"), meta).unwrap();
+        temp
     }
 
     #[test]
@@ -204,21 +204,21 @@ mod tests {
 
     #[test]
     fn an_interrupted_founder_continues() {
-        let (mut cluster, home) = (Fake::default(), empty());
+        let (mut cluster, temp) = (Fake::default(), empty());
         // The first crash leaves an incomplete claim.
-        fs::write(home.path().join("founder"), "1 x").unwrap();
+        fs::write(temp.path().join("founder"), "1 x").unwrap();
         cluster.loses_responses = true;
-        assert!(start(&cluster, home.path(), Some("a")).is_err());
+        assert!(start(&cluster, temp.path(), Some("a")).is_err());
         cluster.loses_responses = false;
         let found = Ok(Start::Found("a".into()));
-        assert_eq!(start(&cluster, home.path(), Some("b")), found);
+        assert_eq!(start(&cluster, temp.path(), Some("b")), found);
     }
 
     #[test]
     fn a_claim_of_another_version_is_refused() {
-        let (cluster, home) = (Fake::default(), empty());
-        fs::write(home.path().join("founder"), "2 a\n").unwrap();
-        let error = start(&cluster, home.path(), Some("b")).unwrap_err();
+        let (cluster, temp) = (Fake::default(), empty());
+        fs::write(temp.path().join("founder"), "2 a\n").unwrap();
+        let error = start(&cluster, temp.path(), Some("b")).unwrap_err();
         assert!(error.contains("format version 2"), "{error}");
         assert_eq!(cluster.recorded_id(), Ok(None));
     }
@@ -232,8 +232,8 @@ mod tests {
         let join = Ok(Start::Join("a".into()));
         assert_eq!(start(&running, empty().path(), Some("b")), join);
 
-        let (stopped, home) = (Fake::default(), formatted("cluster.id=a"));
-        assert_eq!(start(&stopped, home.path(), None), Ok(Start::Resume));
+        let (stopped, temp) = (Fake::default(), formatted("cluster.id=a"));
+        assert_eq!(start(&stopped, temp.path(), None), Ok(Start::Resume));
         assert_eq!(start(&stopped, empty().path(), Some("b")), join);
     }
 

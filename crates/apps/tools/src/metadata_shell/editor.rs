@@ -10,7 +10,7 @@ pub enum Key {
     Delete,
     Left,
     Right,
-    Home,
+    LineStart,
     End,
     Older,
     Newer,
@@ -56,7 +56,7 @@ pub fn key(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
         b'\r' | b'\n' => Key::Enter,
         b'\t' => Key::Tab,
         0x7f | 0x08 => Key::Backspace,
-        0x01 => Key::Home,
+        0x01 => Key::LineStart,
         0x02 => Key::Left,
         0x03 => Key::Interrupt,
         0x04 => Key::EndOfInput,
@@ -90,7 +90,7 @@ fn escaped(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
                     (b'B', _) => Key::Newer,
                     (b'C', _) => Key::Right,
                     (b'D', _) => Key::Left,
-                    (b'H', _) | (b'~', 1 | 7) => Key::Home,
+                    (b'H', _) | (b'~', 1 | 7) => Key::LineStart,
                     (b'F', _) | (b'~', 4 | 8) => Key::End,
                     (b'~', 3) => Key::Delete,
                     _ => Key::Other,
@@ -138,7 +138,7 @@ impl<'a> Editor<'a> {
             }
             Key::Left => self.at = self.at.saturating_sub(1),
             Key::Right => self.at = self.line.len().min(self.at + 1),
-            Key::Home => self.at = 0,
+            Key::LineStart => self.at = 0,
             Key::End => self.at = self.line.len(),
             Key::CutBefore => self.cut(0, self.at),
             Key::CutBehind => self.cut(self.at, self.line.len()),
@@ -282,7 +282,7 @@ mod tests {
             editor.press(Key::Letter(letter), complete);
         }
         assert_eq!(editor.view(4), ("fgh".into(), 3));
-        editor.press(Key::Home, complete);
+        editor.press(Key::LineStart, complete);
         assert_eq!(editor.view(4), ("abcd".into(), 0));
     }
 }

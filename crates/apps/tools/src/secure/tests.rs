@@ -14,8 +14,8 @@ fn secure(arguments: &[&str]) -> Result<i32, String> {
 
 #[test]
 fn files_are_never_overwritten_and_keys_are_private() {
-    let home = tempfile::tempdir().expect("a directory");
-    let directory = home.path().join("é b");
+    let temp = tempfile::tempdir().expect("a directory");
+    let directory = temp.path().join("é b");
     let shown = directory.display().to_string();
     let line = ["--nodes", "k1.example.com,k2", "--directory", &shown];
     assert_eq!(secure(&line), Ok(0));
@@ -42,7 +42,7 @@ fn files_are_never_overwritten_and_keys_are_private() {
     let data = directory.join("node-2/data").display().to_string();
     assert_eq!(properties.get("log.dirs"), Some(&data[..]));
 
-    let more = home.path().join("k3.pem").display().to_string();
+    let more = temp.path().join("k3.pem").display().to_string();
     let line = [
         "--directory",
         &shown,
@@ -82,10 +82,10 @@ fn invalid_node_hosts_are_rejected() {
 
 #[test]
 fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listeners() {
-    let home = tempfile::tempdir().expect("a directory");
+    let temp = tempfile::tempdir().expect("a directory");
     let file = |name: &str, own: &str| {
         let common = "controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@c1:9093\n";
-        let path = home.path().join(name);
+        let path = temp.path().join(name);
         std::fs::write(&path, format!("{common}{own}")).expect("it is written");
         path.display().to_string()
     };
@@ -93,7 +93,7 @@ fn existing_nodes_with_separate_roles_and_a_static_quorum_get_their_own_listener
     let broker = "process.roles=broker\nnode.id=2\nlisteners=PLAINTEXT://b2:9092\n";
     let with_tls = file("tls", &format!("{broker}ssl.keystore.type=PEM"));
     let (controller, broker) = (file("controller", controller), file("broker", broker));
-    let directory = home.path().join("secure");
+    let directory = temp.path().join("secure");
     let shown = directory.display().to_string();
     let existing =
         |files: &[&str]| secure(&["--existing", &files.join(","), "--directory", &shown]);

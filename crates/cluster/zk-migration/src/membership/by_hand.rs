@@ -10,7 +10,7 @@ use milena_zookeeper::Tree;
 use milena_zookeeper::nodes::{Running, State};
 
 use super::entry::{Member, MembershipError, TRIES_MAX, busy, read_cluster};
-use super::home::refused;
+use super::storage::refused;
 use super::takeover::{check_stopped, cluster_of, look};
 use crate::convert::{self, MigratedMetadata, Options};
 

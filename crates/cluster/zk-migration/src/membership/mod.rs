@@ -4,9 +4,9 @@
 mod by_hand;
 mod configs;
 mod entry;
-mod home;
+mod storage;
 mod mirror;
-mod old_home;
+mod old_storage;
 mod own;
 mod register;
 mod takeover;
@@ -17,7 +17,7 @@ mod way_back;
 
 pub use by_hand::{cluster_id, format_by_hand};
 pub use entry::{Addresses, Member, MembershipError};
-pub use home::NodeStorage;
+pub use storage::NodeStorage;
 pub use register::{NextSync, OwnListener, Register, RunningNode};
 pub use takeover::{look, running};
 pub use way_back::{note_returned, write_final_metadata};

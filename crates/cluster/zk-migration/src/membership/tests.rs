@@ -35,15 +35,15 @@ impl Machine {
         }
     }
 
-    fn home(&self) -> Result<NodeStorage, String> {
+    fn storage(&self) -> Result<NodeStorage, String> {
         let text = format!("zookeeper.connect=z\nlog.dirs=/a,/b\n{}", self.more);
         let properties = Properties::parse(text.as_bytes()).expect("they are in order");
         let start = ZooKeeperStart::read(&properties).map_err(|error| error.to_string())?;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let (start, _) = start.expect("it names a ZooKeeper");
-        let mut home = NodeStorage::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
-        home.host = format!("10.0.0.{}", self.seed);
-        Ok(home)
+        let mut storage = NodeStorage::open(disk, start, |_, _| 9093, &mut Prng::new(self.seed))?;
+        storage.host = format!("10.0.0.{}", self.seed);
+        Ok(storage)
     }
 
     /// One start attempt. A fully formatted node does not depend on ZooKeeper and only registers there.
@@ -56,15 +56,15 @@ impl Machine {
         tree: &mut dyn Tree,
         replaces_left: bool,
     ) -> Result<Member, MembershipError> {
-        let mut home = self.home().map_err(MembershipError::Refused)?;
-        if let Some(member) = home.member().map_err(MembershipError::Refused)? {
+        let mut storage = self.storage().map_err(MembershipError::Refused)?;
+        if let Some(member) = storage.member().map_err(MembershipError::Refused)? {
             member.appear(tree, 0)?;
             return Ok(member);
         }
         let mut prng = Prng::new(self.seed);
-        let (member, _) = home.enter(tree, replaces_left, &mut prng, Now::default())?;
+        let (member, _) = storage.enter(tree, replaces_left, &mut prng, Now::default())?;
         // The membership on disk must match the returned one.
-        let on_disk = self.home().and_then(|home| home.member());
+        let on_disk = self.storage().and_then(|storage| storage.member());
         let on_disk = on_disk.expect("it is readable").expect("it is whole");
         assert_eq!(
             (&on_disk.cluster_id, on_disk.node),

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use super::{PARTITIONS, TOPIC};
 use crate::cluster::until;
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::replication::cluster::{Client, Cluster};
 use crate::replication::network::{Network, Spaces};
 
@@ -17,7 +17,7 @@ const KEYS: &[(&str, &str)] = &[
 
 pub enum Nodes {
     One {
-        home: Home,
+        node_dir: NodeDir,
         node: Option<Node>,
         address: Arc<Mutex<Vec<Option<String>>>>,
     },
@@ -30,13 +30,13 @@ impl Nodes {
         if count > 1 {
             return Nodes::start_three(Network::Loopback, keys);
         }
-        let keyed = |home: Home, (key, value): &(&str, &str)| home.with(key, value);
-        let home = KEYS.iter().chain(keys).fold(Home::new(), keyed);
-        let node = home.start();
+        let keyed = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
+        let node_dir = KEYS.iter().chain(keys).fold(NodeDir::new(), keyed);
+        let node = node_dir.start();
         Nodes::One {
             address: Arc::new(Mutex::new(vec![Some(node.address.clone())])),
             node: Some(node),
-            home,
+            node_dir,
         }
     }
 
@@ -47,9 +47,9 @@ impl Nodes {
             ("broker.session.timeout.ms", "2000"),
         ];
         let keys = [KEYS, &more, keys].concat();
-        let keyed = |home: Home, (key, value): &(&str, &str)| home.with(key, value);
-        Nodes::Three(Cluster::start_each(network, |home| {
-            keys.iter().fold(home, keyed)
+        let keyed = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
+        Nodes::Three(Cluster::start_each(network, |node_dir| {
+            keys.iter().fold(node_dir, keyed)
         }))
     }
 
@@ -102,10 +102,10 @@ impl Nodes {
     }
 
     /// Every node's id, with its directory.
-    pub fn homes(&self) -> Vec<(i32, &Home)> {
+    pub fn node_dirs(&self) -> Vec<(i32, &NodeDir)> {
         match self {
-            Nodes::One { home, .. } => vec![(1, home)],
-            Nodes::Three(cluster) => (1..).zip(&cluster.homes).collect(),
+            Nodes::One { node_dir, .. } => vec![(1, node_dir)],
+            Nodes::Three(cluster) => (1..).zip(&cluster.node_dirs).collect(),
         }
     }
 
@@ -119,11 +119,11 @@ impl Nodes {
     pub fn restart(&mut self, id: i32) {
         match self {
             Nodes::One {
-                home,
+                node_dir,
                 node,
                 address,
             } => {
-                let started = home.start();
+                let started = node_dir.start();
                 let at = Some(started.address.clone());
                 *address.lock().expect("no thread panics") = vec![at];
                 *node = Some(started);

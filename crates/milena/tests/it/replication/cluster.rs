@@ -19,8 +19,8 @@ use milena_protocol::{
     MetadataRequest, MetadataResponse, Request, Str,
 };
 
-use crate::cluster::{home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 use crate::wire::Wire;
 
 use super::network::Network;
@@ -33,7 +33,7 @@ pub type View = (Vec<MetadataResponsePartition>, BTreeMap<i32, String>);
 
 /// Three nodes, each both broker and controller. Clients bootstrap from any running node.
 pub struct Cluster {
-    pub homes: Vec<Home>,
+    pub node_dirs: Vec<NodeDir>,
     nodes: Vec<Option<Node>>,
     pub network: Network,
     addresses: Arc<Mutex<Vec<Option<String>>>>,
@@ -51,18 +51,18 @@ impl Cluster {
 
     /// Starts a cluster with these keys in addition to the common ones.
     pub fn start_with(more: &[(&str, &str)]) -> Cluster {
-        Cluster::start_each(Network::Loopback, |home| {
-            let set = |home: Home, (key, value): &(&str, &str)| home.with(key, value);
-            more.iter().fold(home, set)
+        Cluster::start_each(Network::Loopback, |node_dir| {
+            let set = |node_dir: NodeDir, (key, value): &(&str, &str)| node_dir.with(key, value);
+            more.iter().fold(node_dir, set)
         })
     }
 
     pub fn start_in(network: Network) -> Cluster {
-        Cluster::start_each(network, |home| home)
+        Cluster::start_each(network, |node_dir| node_dir)
     }
 
     /// Starts a cluster in which `more` customizes each node.
-    pub fn start_each(network: Network, more: impl Fn(Home) -> Home) -> Cluster {
+    pub fn start_each(network: Network, more: impl Fn(NodeDir) -> NodeDir) -> Cluster {
         let slot = NEXT_SLOT.fetch_add(1, Ordering::Relaxed) % SLOTS.len();
         let slot = SLOTS[slot].lock().unwrap_or_else(PoisonError::into_inner);
         let ports = milena_testkit::free_ports::<3>();
@@ -70,28 +70,28 @@ impl Cluster {
             Network::Loopback => static_voters(&ports),
             Network::Spaces(spaces) => spaces.voters(),
         };
-        let homes = (1..=3).map(|id| {
-            let home = home(id, "broker,controller", &ports)
+        let node_dirs = (1..=3).map(|id| {
+            let node_dir = node_dir(id, "broker,controller", &ports)
                 .with("controller.quorum.voters", &voters)
                 .with("offsets.topic.replication.factor", "3")
                 .with("broker.session.timeout.ms", "3000")
                 .with("broker.heartbeat.interval.ms", "500")
                 .with("replica.lag.time.max.ms", "5000");
-            let home = match &network {
-                Network::Loopback => home,
-                Network::Spaces(spaces) => spaces.place(home, id),
+            let node_dir = match &network {
+                Network::Loopback => node_dir,
+                Network::Spaces(spaces) => spaces.place(node_dir, id),
             };
-            let home = more(home);
-            format(&home);
-            home
+            let node_dir = more(node_dir);
+            format(&node_dir);
+            node_dir
         });
-        let homes: Vec<Home> = homes.collect();
-        let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
+        let node_dirs: Vec<NodeDir> = node_dirs.collect();
+        let starting: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
         let nodes: Vec<Node> = starting.into_iter().map(|s| s.wait_ready()).collect();
         let addresses = nodes.iter().map(|node| Some(node.address.clone()));
         let addresses = Arc::new(Mutex::new(addresses.collect()));
         Cluster {
-            homes,
+            node_dirs,
             nodes: nodes.into_iter().map(Some).collect(),
             network,
             addresses,
@@ -123,22 +123,22 @@ impl Cluster {
 
     pub fn restart(&mut self, id: i32) {
         let at = id as usize - 1;
-        let node = self.homes[at].start();
+        let node = self.node_dirs[at].start();
         self.addresses.lock().unwrap()[at] = Some(node.address.clone());
         self.nodes[at] = Some(node);
     }
 
     /// Replaces the node's directory with a new one that has a different id.
     pub fn lose_disk(&self, id: i32) {
-        let home = &self.homes[id as usize - 1];
-        std::fs::remove_dir_all(home.data()).expect("it is removed");
-        std::fs::create_dir(home.data()).expect("it is made");
-        format(home);
+        let node_dir = &self.node_dirs[id as usize - 1];
+        std::fs::remove_dir_all(node_dir.data()).expect("it is removed");
+        std::fs::create_dir(node_dir.data()).expect("it is made");
+        format(node_dir);
     }
 
     /// Formats one new log directory of the node.
     pub fn format_new_disk(&self, id: i32) {
-        format(&self.homes[id as usize - 1]);
+        format(&self.node_dirs[id as usize - 1]);
     }
 
     pub fn client(&self) -> Client {
@@ -155,8 +155,8 @@ impl Cluster {
 
     /// The bytes of one partition's log at a node.
     pub fn log(&self, id: i32, topic: &str, partition: i32) -> Vec<u8> {
-        let home = &self.homes[id as usize - 1];
-        let dir = home.data().join(format!("{topic}-{partition}"));
+        let node_dir = &self.node_dirs[id as usize - 1];
+        let dir = node_dir.data().join(format!("{topic}-{partition}"));
         let files = std::fs::read_dir(&dir).expect("it is there");
         let mut files: Vec<PathBuf> = files.map(|f| f.unwrap().path()).collect();
         files.retain(|f| f.extension().is_some_and(|e| e == "log"));
@@ -166,8 +166,8 @@ impl Cluster {
     }
 }
 
-fn format(home: &Home) {
-    home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+fn format(node_dir: &NodeDir) {
+    node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
 }
 
 /// A client that uses any node that responds.

@@ -27,20 +27,20 @@ fn write(client: &Client, first: i64, count: i64) {
 /// another broker takes over.
 #[test]
 fn leaders_move_away_from_a_failed_directory() {
-    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
-        let second = home.path().join("second");
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        let second = node_dir.path().join("second");
         fs::create_dir(&second).expect("a second directory");
-        let both = format!("{},{}", home.data().display(), second.display());
-        home.with("log.dirs", &both)
-            .with("metadata.log.dir", &home_of_metadata(&both))
+        let both = format!("{},{}", node_dir.data().display(), second.display());
+        node_dir.with("log.dirs", &both)
+            .with("metadata.log.dir", &metadata_dir(&both))
             .with("log.segment.bytes", &SEGMENT_BYTES.to_string())
     });
     let client = cluster.client();
     let topics: Vec<&[i32]> = vec![&[1, 2, 3]; 2];
     client.create_topic(TOPIC, &topics, 2);
     let (first, second) = (
-        cluster.homes[0].data(),
-        cluster.homes[0].path().join("second"),
+        cluster.node_dirs[0].data(),
+        cluster.node_dirs[0].path().join("second"),
     );
     // Each directory gets one of the two partitions. The other directory also holds the metadata log.
     let partition = i32::from(second.join(format!("{TOPIC}-1")).exists());
@@ -64,7 +64,7 @@ fn leaders_move_away_from_a_failed_directory() {
     let failed = &partitions[partition as usize];
     assert!(!failed.isr_nodes.contains(&1), "{failed:?}");
     assert_eq!(failed.offline_replicas, [1]);
-    assert!(cluster.homes[0].log().contains("second is offline"));
+    assert!(cluster.node_dirs[0].log().contains("second is offline"));
     // It starts without the directory, and does not recreate replicas that may return.
     cluster.stop(1);
     fs::write(&second, "no directory").expect("it is written");
@@ -89,7 +89,7 @@ fn leaders_move_away_from_a_failed_directory() {
 }
 
 /// The first of two directories.
-fn home_of_metadata(both: &str) -> String {
+fn metadata_dir(both: &str) -> String {
     let first = both.split(',').next();
     first.expect("there are two").to_owned()
 }

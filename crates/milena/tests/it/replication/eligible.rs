@@ -11,8 +11,8 @@ use milena_protocol::{DescribeTopicPartitionsRequest, UpdateFeaturesRequest};
 
 use super::cluster::Client;
 use super::write;
-use crate::cluster::{home, static_voters, until};
-use crate::node::{Home, Node};
+use crate::cluster::{node_dir, static_voters, until};
+use crate::node::{NodeDir, Node};
 
 const TOPIC: &str = "eligible";
 const TOPIC_RESOURCE: i8 = 2;
@@ -21,7 +21,7 @@ const SAFE_DOWNGRADE: i8 = 2;
 
 /// Brokers 2, 3 and 4. The last one only serves the test's queries.
 struct Brokers {
-    homes: Vec<Home>,
+    node_dirs: Vec<NodeDir>,
     nodes: Vec<Option<Node>>,
     addresses: Arc<Mutex<Vec<Option<String>>>>,
 }
@@ -29,24 +29,24 @@ struct Brokers {
 impl Brokers {
     fn start(more: &[(&str, &str)]) -> Brokers {
         let ports = milena_testkit::free_ports::<1>();
-        let homes = (1..=4).map(|id| {
+        let node_dirs = (1..=4).map(|id| {
             let roles = if id == 1 { "controller" } else { "broker" };
-            let home = home(id, roles, &ports)
+            let node_dir = node_dir(id, roles, &ports)
                 .with("controller.quorum.voters", &static_voters(&ports))
                 .with("broker.session.timeout.ms", "2000")
                 .with("broker.heartbeat.interval.ms", "300");
-            let home = more.iter().fold(home, |home, (k, v)| home.with(k, v));
-            home.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
-            home
+            let node_dir = more.iter().fold(node_dir, |node_dir, (k, v)| node_dir.with(k, v));
+            node_dir.format_with(&Uuid([7; 16]).to_string(), InitialControllers::Unspecified);
+            node_dir
         });
-        let homes: Vec<Home> = homes.collect();
-        let starting: Vec<_> = homes.iter().map(Home::spawn).collect();
+        let node_dirs: Vec<NodeDir> = node_dirs.collect();
+        let starting: Vec<_> = node_dirs.iter().map(NodeDir::spawn).collect();
         let nodes: Vec<Node> = starting.into_iter().map(|s| s.wait_ready()).collect();
         // The controller has no listener for clients.
         let address = |(at, node): (usize, &Node)| (at > 0).then(|| node.address.clone());
         let addresses = nodes.iter().enumerate().map(address).collect();
         Brokers {
-            homes,
+            node_dirs,
             nodes: nodes.into_iter().map(Some).collect(),
             addresses: Arc::new(Mutex::new(addresses)),
         }
@@ -60,7 +60,7 @@ impl Brokers {
 
     fn restart(&mut self, id: i32) {
         let at = id as usize - 1;
-        let node = self.homes[at].start();
+        let node = self.node_dirs[at].start();
         self.addresses.lock().unwrap()[at] = Some(node.address.clone());
         self.nodes[at] = Some(node);
     }

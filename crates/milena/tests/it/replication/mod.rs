@@ -152,7 +152,7 @@ fn what_one_leader_alone_had_is_truncated() {
     assert_eq!(write(&client, both, 10, 10, -1), 0);
     cluster.kill_all();
     assert!(
-        cluster.homes[0]
+        cluster.node_dirs[0]
             .log()
             .contains("truncated to the offset where")
     );

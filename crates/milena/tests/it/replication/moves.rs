@@ -189,8 +189,8 @@ fn elect_preferred(client: &Client) {
 #[test]
 fn a_group_goes_on_when_its_coordinator_moves() {
     // Use Kafka's default session timeout, since a dead broker is detected sooner.
-    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
-        home.with("broker.session.timeout.ms", "9000")
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        node_dir.with("broker.session.timeout.ms", "9000")
             .with("broker.heartbeat.interval.ms", "2000")
     });
     let client = cluster.client();
@@ -205,9 +205,9 @@ fn a_group_goes_on_when_its_coordinator_moves() {
         Some(coordinator(&client, GROUP)).filter(|found| found.0 != first)
     });
     let noticed = cluster
-        .homes
+        .node_dirs
         .iter()
-        .any(|home| home.log().contains("listener refuses connections"));
+        .any(|node_dir| node_dir.log().contains("listener refuses connections"));
     assert!(noticed, "the dead broker's session ran out");
     reader.goes_on("records without the first broker");
     cluster.restart(first);

@@ -10,7 +10,7 @@ use super::cluster::{Client, Cluster};
 use super::network::Network;
 use super::records::{batch, numbers, produce};
 use crate::cluster::until;
-use crate::node::Home;
+use crate::node::NodeDir;
 use crate::wire::Wire;
 
 const NO_PRODUCER: (i64, i16) = (-1, -1);
@@ -59,11 +59,11 @@ fn read(data: PartitionData) -> Vec<i64> {
 
 #[test]
 fn a_reader_reads_in_its_own_rack() {
-    let racked = |home: Home| {
-        let id = home.properties.get("node.id").expect("it has one");
+    let racked = |node_dir: NodeDir| {
+        let id = node_dir.properties.get("node.id").expect("it has one");
         let rack = format!("rack-{id}");
         let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
-        home.with("broker.rack", &rack)
+        node_dir.with("broker.rack", &rack)
             .with("replica.selector.class", selector)
     };
     let mut cluster = Cluster::start_each(Network::Loopback, racked);
@@ -133,8 +133,8 @@ fn configure(client: &Client, resource: (i8, &str), key: &str, value: Option<&st
 #[test]
 fn throttled_replicas_do_not_catch_up() {
     let (slow, quick) = ("slow", "quick");
-    let mut cluster = Cluster::start_each(Network::Loopback, |home| {
-        home.with("replica.fetch.max.bytes", "5000")
+    let mut cluster = Cluster::start_each(Network::Loopback, |node_dir| {
+        node_dir.with("replica.fetch.max.bytes", "5000")
             .with("replica.fetch.response.max.bytes", "10000")
     });
     let client = cluster.client();

@@ -4,7 +4,7 @@
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::node::Home;
+use crate::node::NodeDir;
 
 const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
@@ -66,9 +66,9 @@ impl Spaces {
     }
 
     /// Runs the node in its namespace, with the listeners from its properties file.
-    pub fn within(&self, mut home: Home, id: usize) -> Home {
-        home.namespace = Some(self.space(id as i32));
-        home
+    pub fn within(&self, mut node_dir: NodeDir, id: usize) -> NodeDir {
+        node_dir.namespace = Some(self.space(id as i32));
+        node_dir
     }
 
     /// Returns a node's address. The id 254 is the host.
@@ -82,13 +82,13 @@ impl Spaces {
     }
 
     /// The node listens in its namespace, at fixed ports.
-    pub fn place(&self, home: Home, id: usize) -> Home {
+    pub fn place(&self, node_dir: NodeDir, id: usize) -> NodeDir {
         let host = format!("{}.{id}", self.prefix);
         let listeners =
             format!("PLAINTEXT://{host}:{BROKER_PORT},CONTROLLER://{host}:{CONTROLLER_PORT}");
-        let mut home = home.with("listeners", &listeners);
-        home.namespace = Some(self.space(id as i32));
-        home
+        let mut node_dir = node_dir.with("listeners", &listeners);
+        node_dir.namespace = Some(self.space(id as i32));
+        node_dir
     }
 
     /// Drops all packets from one node to the other.

@@ -12,7 +12,7 @@ use milena_protocol::{
 use super::cluster::{Client, Cluster};
 use super::{Workload, assert_kept_once};
 use crate::cluster::until;
-use crate::node::{Home, Node};
+use crate::node::{NodeDir, Node};
 use crate::wire::Wire;
 
 const TOPIC: &str = "sharded";
@@ -61,7 +61,7 @@ fn sharded_followers_catch_up_and_end_with_identical_logs() {
     let mut wire = client.any().expect("a node runs");
     let changed = wire.alter_config(BROKER, "", "num.replica.fetchers", Some("5"));
     assert_eq!(changed.0, 0, "{changed:?}");
-    cluster.homes[2].wait_for_log("5 fetchers for each leader on 3 threads");
+    cluster.node_dirs[2].wait_for_log("5 fetchers for each leader on 3 threads");
     all_advance(&workload);
     workload.end();
     until("the replicas are identical", || {
@@ -141,20 +141,20 @@ fn the_groups_of_sharded_coordinators_survive_a_failover() {
 
 #[test]
 fn settings_of_network_threads_are_applied_or_reported() {
-    let home = Home::new()
+    let node_dir = NodeDir::new()
         .with("num.network.threads", "1")
         .with("num.io.threads", "1")
         .with("listener.name.plaintext.num.network.threads", "5");
-    let node = home.start();
-    home.wait_for_log("listener.name.plaintext.num.network.threads has no effect");
+    let node = node_dir.start();
+    node_dir.wait_for_log("listener.name.plaintext.num.network.threads has no effect");
     let mut wire = Wire::connect(&node.address);
     let (network, io) = ("num.network.threads", "num.io.threads");
     for (key, value, threads) in [(network, "2", 3), (io, "2", 4), (network, "4", 4)] {
-        let before = home.log().len();
+        let before = node_dir.log().len();
         let changed = wire.alter_config(BROKER, "", key, Some(value));
         assert_eq!(changed.0, 0, "{changed:?}");
         let line = format!("changed: {threads} threads process requests");
-        until(&line, || home.log()[before..].contains(&line).then_some(()));
+        until(&line, || node_dir.log()[before..].contains(&line).then_some(()));
     }
     assert!(wire.is_served());
 }

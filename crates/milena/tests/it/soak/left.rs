@@ -18,8 +18,8 @@ pub struct Sample {
 
 impl Sample {
     pub fn of_all(nodes: &Nodes) -> BTreeMap<i32, Sample> {
-        let homes = nodes.homes().into_iter();
-        let samples = homes.map(|(id, home)| (id, Sample::of(nodes.node(id).pid(), &home.data())));
+        let node_dirs = nodes.node_dirs().into_iter();
+        let samples = node_dirs.map(|(id, node_dir)| (id, Sample::of(nodes.node(id).pid(), &node_dir.data())));
         samples.collect()
     }
 

@@ -123,7 +123,7 @@ fn load(
             let end = Instant::now() + span / 2;
             while Instant::now() < end {
                 thread::sleep(FAULT_EVERY.min(end - Instant::now()));
-                if nodes.homes().len() > 1 {
+                if nodes.node_dirs().len() > 1 {
                     met.one(&mut prng, nodes, world);
                 }
             }

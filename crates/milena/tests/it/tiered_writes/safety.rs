@@ -21,9 +21,9 @@ impl Bucket {
 }
 
 /// Whether `milena adopt-store` succeeds, and its output.
-fn adopt_store(home: &Home, node: &Node, flags: &[&str]) -> (bool, String) {
+fn adopt_store(node_dir: &NodeDir, node: &Node, flags: &[&str]) -> (bool, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let lines = home.properties.as_map().iter();
+    let lines = node_dir.properties.as_map().iter();
     let text: String = lines
         .map(|(key, value)| format!("{key}={value}\n"))
         .collect();
@@ -48,22 +48,22 @@ fn wait_for_error(node: &Node, text: &str) {
 
 #[test]
 fn nothing_is_created_in_a_directory_that_is_not_mounted() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     node.stop();
     bucket.unmount();
-    let node = home.start();
+    let node = node_dir.start();
     produce(&node.address, 2);
     wait_for_error(&node, "is missing, so this is not the cluster's store");
-    wait_for_metric(&home, "remotecopylagsegments", 2);
+    wait_for_metric(&node_dir, "remotecopylagsegments", 2);
     assert_eq!(offset(&node.address, EARLIEST_LOCAL), 5);
     bucket.mount();
-    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 7);
-    bucket.wait_for(&home, 0..7);
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 7);
+    bucket.wait_for(&node_dir, 0..7);
 }
 
 #[test]
 fn a_store_without_a_marker_is_adopted_once_it_has_a_recorded_segment() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     fs::remove_dir_all(bucket.root().join("milena-store")).unwrap();
     bucket.unmount();
     let key = "remote.storage.marker.id";
@@ -77,12 +77,12 @@ fn a_store_without_a_marker_is_adopted_once_it_has_a_recorded_segment() {
     produce(&node.address, 1);
     wait_for_error(&node, "the store lacks the segments");
     bucket.mount();
-    bucket.wait_for(&home, 0..6);
+    bucket.wait_for(&node_dir, 0..6);
 }
 
 #[test]
 fn an_empty_store_is_adopted_only_if_the_loss_is_accepted() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     alter(
         &node.address,
         TOPIC_CONFIG,
@@ -90,26 +90,26 @@ fn an_empty_store_is_adopted_only_if_the_loss_is_accepted() {
         "1000000",
     );
     produce(&node.address, 2);
-    wait_for_offset(&home, &node.address, LATEST_TIERED, 6);
+    wait_for_offset(&node_dir, &node.address, LATEST_TIERED, 6);
     bucket.unmount();
-    let (is_adopted, output) = adopt_store(&home, &node, &[]);
+    let (is_adopted, output) = adopt_store(&node_dir, &node, &[]);
     assert!(
         !is_adopted && output.contains("has 0 of 7 recorded segments"),
         "{output}"
     );
     assert_eq!(fs::read_dir(bucket.root()).unwrap().count(), 0);
-    let (is_adopted, output) = adopt_store(&home, &node, &["--accept-lost-segments"]);
+    let (is_adopted, output) = adopt_store(&node_dir, &node, &["--accept-lost-segments"]);
     assert!(
         is_adopted && output.contains("deletes its offsets 0 to 4"),
         "{output}"
     );
-    bucket.wait_for(&home, 5..7);
+    bucket.wait_for(&node_dir, 5..7);
     assert_eq!(offset(&node.address, EARLIEST), 5);
 }
 
 #[test]
 fn a_missing_object_is_reported() {
-    let (bucket, _home, node) = uploaded(|home| home);
+    let (bucket, _home, node) = uploaded(|node_dir| node_dir);
     let id = Wire::connect(&node.address).topic_id(TOPIC);
     fs::remove_dir_all(bucket.root().join(format!("{TOPIC}-{id}"))).unwrap();
     wait_for_error(&node, "are missing from the store");
@@ -118,8 +118,8 @@ fn a_missing_object_is_reported() {
 
 #[test]
 fn a_refused_topic_is_reported_and_does_not_delay_the_others() {
-    let (bucket, home, node) = uploaded(|home| {
-        home.with("remote.log.manager.task.retry.backoff.ms", "600000")
+    let (bucket, node_dir, node) = uploaded(|node_dir| {
+        node_dir.with("remote.log.manager.task.retry.backoff.ms", "600000")
             .with("remote.log.manager.task.retry.backoff.max.ms", "600000")
     });
     let mut wire = Wire::connect(&node.address);
@@ -139,13 +139,13 @@ fn a_refused_topic_is_reported_and_does_not_delay_the_others() {
     );
     wait_for_error(&node, "refused-0");
     produce(&node.address, 2);
-    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 7);
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 7);
     wait_for_error(&node, "refused-0");
 }
 
 #[test]
 fn the_metadata_topic_keeps_its_partitions_and_is_searched_in_all_of_them() {
-    let (bucket, home, node) = uploaded(|home| home);
+    let (bucket, node_dir, node) = uploaded(|node_dir| node_dir);
     let mut wire = Wire::connect(&node.address);
     let request = CreatePartitionsRequest {
         topics: vec![CreatePartitionsTopic {
@@ -161,27 +161,27 @@ fn the_metadata_topic_keeps_its_partitions_and_is_searched_in_all_of_them() {
     assert_ne!(on_full.0, 0);
     node.stop();
     // Moves the records to the next partition, as if the number of partitions had changed.
-    let dir = |index: i32| home.data().join(format!("{METADATA}-{index}"));
+    let dir = |index: i32| node_dir.data().join(format!("{METADATA}-{index}"));
     for (from, to) in [(2, 3), (1, 2), (0, 1), (3, 0)] {
         fs::rename(dir(from), dir(to)).unwrap();
     }
-    let home = home.with(METADATA_PARTITIONS, "60");
-    let node = home.start();
+    let node_dir = node_dir.with(METADATA_PARTITIONS, "60");
+    let node = node_dir.start();
     produce(&node.address, 1);
-    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 6);
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 6);
     // A search by timestamp reads the first remote segment.
-    wait_for_offset(&home, &node.address, 0, 0);
+    wait_for_offset(&node_dir, &node.address, 0, 0);
     delete_records(&node.address, 2);
-    wait_for_metric(&home, "remotelogmetadatacount", 4);
+    wait_for_metric(&node_dir, "remotelogmetadatacount", 4);
     delete_topic(&node.address, TOPIC);
-    bucket.wait_for(&home, 0..0);
+    bucket.wait_for(&node_dir, 0..0);
 }
 
 #[test]
 fn records_without_a_leader_epoch_stay_readable() {
     let bucket = Bucket::new();
-    let home = bucket.configure(Home::new());
-    let node = home.start();
+    let node_dir = bucket.configure(NodeDir::new());
+    let node = node_dir.start();
     Wire::connect(&node.address).create_topic(TOPIC, 1, &[("retention.ms", "-1")]);
     produce(&node.address, 1);
     node.stop();
@@ -190,31 +190,31 @@ fn records_without_a_leader_epoch_stay_readable() {
     let mut crc = OldCrc::new();
     crc.update(&message);
     let prefix = [0, 0, 22, crc.sum()].map(u32::to_be_bytes).concat();
-    let log = home.partition_file(TOPIC, ".log");
+    let log = node_dir.partition_file(TOPIC, ".log");
     for entry in fs::read_dir(log.parent().unwrap()).unwrap().flatten() {
         if entry.file_name() != "partition.metadata" {
             fs::remove_file(entry.path()).unwrap();
         }
     }
     fs::write(log, [prefix, message].concat()).unwrap();
-    let mut node = home.start();
+    let mut node = node_dir.start();
     produce(&node.address, 1);
     alter(&node.address, TOPIC_CONFIG, "local.retention.ms", "1");
     alter(&node.address, TOPIC_CONFIG, "remote.storage.enable", "true");
     for _ in 0..2 {
-        wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 2);
-        wait_for_offset(&home, &node.address, 7, 0);
+        wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 2);
+        wait_for_offset(&node_dir, &node.address, 7, 0);
         node.kill();
-        node = home.start();
+        node = node_dir.start();
     }
 }
 
 #[test]
 fn retention_keeps_the_log_start_while_uploads_and_deletions_are_disabled() {
-    let (bucket, home, node) =
-        without_local_retention(|home| home.with("remote.storage.deletion.enable", "false"));
+    let (bucket, node_dir, node) =
+        without_local_retention(|node_dir| node_dir.with("remote.storage.deletion.enable", "false"));
     produce(&node.address, 3);
-    bucket.wait_for(&home, 0..2);
+    bucket.wait_for(&node_dir, 0..2);
     alter(
         &node.address,
         TOPIC_CONFIG,
@@ -222,7 +222,7 @@ fn retention_keeps_the_log_start_while_uploads_and_deletions_are_disabled() {
         "true",
     );
     alter(&node.address, TOPIC_CONFIG, "retention.ms", "1");
-    wait_for_offset(&home, &node.address, EARLIEST_LOCAL, 2);
+    wait_for_offset(&node_dir, &node.address, EARLIEST_LOCAL, 2);
     assert_eq!(offset(&node.address, EARLIEST), 0);
     alter(
         &node.address,
@@ -230,5 +230,5 @@ fn retention_keeps_the_log_start_while_uploads_and_deletions_are_disabled() {
         "remote.storage.deletion.enable",
         "true",
     );
-    wait_for_offset(&home, &node.address, EARLIEST, 3);
+    wait_for_offset(&node_dir, &node.address, EARLIEST, 3);
 }

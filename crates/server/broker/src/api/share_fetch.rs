@@ -232,9 +232,9 @@ impl Fetch {
         if is_idle || to.throttle_time_ms > 0 {
             return respond.send(ShareFetchResult::default(), now, out);
         }
-        let home = shares.clone();
+        let owner = shares.clone();
         let respond = Box::new(move |found, now, out: &mut Outbox| {
-            home.take_back_if_gone(&member, connection, &found, now, out);
+            owner.take_back_if_gone(&member, connection, &found, now, out);
             respond.send(found, now, out);
         });
         shares.fetch(&group, &partitions, parameters, respond, now, out);

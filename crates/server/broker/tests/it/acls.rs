@@ -6,19 +6,19 @@ use milena_base::TokenSecret;
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_protocol::*;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const PROPERTIES: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
      super.users=User:root;User:ANONYMOUS\ndelegation.token.secret.key=sesame\n";
 const CONTROLLERS: usize = 1;
 
-fn start() -> Lone {
+fn start() -> TestNode {
     start_with("")
 }
 
-fn start_with(more: &str) -> Lone {
-    let mut lone = Lone::start(&format!("{PROPERTIES}{more}"));
-    be(&mut lone, "root");
+fn start_with(more: &str) -> TestNode {
+    let mut node = TestNode::start(&format!("{PROPERTIES}{more}"));
+    be(&mut node, "root");
     let topic = create_topics_request::CreatableTopic {
         name: "orders".into(),
         num_partitions: 1,
@@ -29,18 +29,18 @@ fn start_with(more: &str) -> Lone {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(send(&mut lone, &request).topics[0].error_code, 0);
-    lone
+    assert_eq!(send(&mut node, &request).topics[0].error_code, 0);
+    node
 }
 
 /// Sets the principal of the following requests.
-fn be(lone: &mut Lone, name: &str) {
-    lone.principal = Some(Principal::user(name));
+fn be(node: &mut TestNode, name: &str) {
+    node.principal = Some(Principal::user(name));
 }
 
-fn send<R: Request>(lone: &mut Lone, request: &R) -> R::Response {
-    let on = lone.connect();
-    lone.request(on, R::API_KEY.max_version(), request)
+fn send<R: Request>(node: &mut TestNode, request: &R) -> R::Response {
+    let on = node.connect();
+    node.request(on, R::API_KEY.max_version(), request)
 }
 
 fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
@@ -56,8 +56,8 @@ fn allow_reading(principal: &str) -> create_acls_request::AclCreation {
 }
 
 /// The error code that bob receives for the topic.
-fn topic_code(lone: &mut Lone) -> i16 {
-    be(lone, "bob");
+fn topic_code(node: &mut TestNode) -> i16 {
+    be(node, "bob");
     let topic = metadata_request::MetadataRequestTopic {
         name: Some("orders".into()),
         ..Default::default()
@@ -66,37 +66,37 @@ fn topic_code(lone: &mut Lone) -> i16 {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    send(lone, &request).topics[0].error_code
+    send(node, &request).topics[0].error_code
 }
 
 #[test]
 fn a_topic_without_acls_may_be_open_to_everyone() {
-    let mut lone = start_with("allow.everyone.if.no.acl.found=true");
-    assert_eq!(topic_code(&mut lone), 0);
-    be(&mut lone, "root");
+    let mut node = start_with("allow.everyone.if.no.acl.found=true");
+    assert_eq!(topic_code(&mut node), 0);
+    be(&mut node, "root");
     let creations = vec![allow_reading("User:alice")];
-    send(&mut lone, &CreateAclsRequest { creations });
-    assert_eq!(topic_code(&mut lone), TopicAuthorizationFailed.code());
+    send(&mut node, &CreateAclsRequest { creations });
+    assert_eq!(topic_code(&mut node), TopicAuthorizationFailed.code());
 }
 
 #[test]
 fn an_acl_grants_access_until_it_is_deleted() {
-    let mut lone = start();
+    let mut node = start();
     let refused = TopicAuthorizationFailed.code();
-    assert_eq!(topic_code(&mut lone), refused);
+    assert_eq!(topic_code(&mut node), refused);
     let creations = vec![allow_reading("User:bob")];
     let request = CreateAclsRequest { creations };
-    let code = send(&mut lone, &request).results[0].error_code;
+    let code = send(&mut node, &request).results[0].error_code;
     assert_eq!(
         code,
         ClusterAuthorizationFailed.code(),
         "not by bob himself"
     );
-    be(&mut lone, "root");
-    assert_eq!(send(&mut lone, &request).results[0].error_code, 0);
-    assert_eq!(topic_code(&mut lone), 0);
+    be(&mut node, "root");
+    assert_eq!(send(&mut node, &request).results[0].error_code, 0);
+    assert_eq!(topic_code(&mut node), 0);
 
-    be(&mut lone, "root");
+    be(&mut node, "root");
     let all = DescribeAclsRequest {
         resource_type_filter: ResourceType::Any.code(),
         pattern_type_filter: PatternType::Any.code(),
@@ -106,7 +106,7 @@ fn an_acl_grants_access_until_it_is_deleted() {
         principal_filter: None,
         host_filter: None,
     };
-    let found = send(&mut lone, &all).resources;
+    let found = send(&mut node, &all).resources;
     assert_eq!((found.len(), &*found[0].acls[0].principal), (1, "User:bob"));
     let filter = delete_acls_request::DeleteAclsFilter {
         resource_type_filter: ResourceType::Topic.code(),
@@ -120,22 +120,22 @@ fn an_acl_grants_access_until_it_is_deleted() {
     let request = DeleteAclsRequest {
         filters: vec![filter],
     };
-    let deleted = &send(&mut lone, &request).filter_results[0];
+    let deleted = &send(&mut node, &request).filter_results[0];
     assert_eq!((deleted.error_code, deleted.matching_acls.len()), (0, 1));
-    assert!(send(&mut lone, &all).resources.is_empty());
-    assert_eq!(topic_code(&mut lone), refused);
+    assert!(send(&mut node, &all).resources.is_empty());
+    assert_eq!(topic_code(&mut node), refused);
 }
 
 /// CVE-2026-112375: a client that may not alter a broker learns nothing from how a value is rejected, and a value from
 /// the wire is never resolved as a file.
 #[test]
 fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
-    let mut lone = start();
+    let mut node = start();
     let secret = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(secret.path(), "key=471100\n").expect("it is written");
     let reference = format!("${{file:{}:key}}", secret.path().display());
     let mut alter = |who: &str, key: &'static str| {
-        be(&mut lone, who);
+        be(&mut node, who);
         let config = incremental_alter_configs_request::AlterableConfig {
             name: key.into(),
             config_operation: 0,
@@ -150,7 +150,7 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
             resources: vec![broker],
             ..Default::default()
         };
-        let response = send(&mut lone, &request).responses.remove(0);
+        let response = send(&mut node, &request).responses.remove(0);
         (
             response.error_code,
             response.error_message.unwrap_or_default().to_string(),
@@ -168,7 +168,7 @@ fn a_config_is_authorized_before_it_is_validated_and_is_never_resolved() {
 }
 
 /// Sends a request as a broker forwards it for a client.
-fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Response {
+fn forwarded<R: Request>(node: &mut TestNode, who: &Principal, request: &R) -> R::Response {
     let version = R::API_KEY.max_version();
     let header = RequestHeader {
         request_api_key: R::API_KEY.code(),
@@ -182,10 +182,10 @@ fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Re
         request_principal: Some(who.to_bytes().expect("it is short")),
         client_host_address: vec![10, 0, 0, 7].into(),
     };
-    be(lone, "root");
-    lone.listener = CONTROLLERS;
-    let response = send(lone, &envelope);
-    lone.listener = 0;
+    be(node, "root");
+    node.listener = CONTROLLERS;
+    let response = send(node, &envelope);
+    node.listener = 0;
     assert_eq!(response.error_code, 0);
     let bytes = response.response_data.expect("an answer");
     milena_connection::call::decode::<R>(bytes, version).expect("an answer of this kind")
@@ -193,13 +193,13 @@ fn forwarded<R: Request>(lone: &mut Lone, who: &Principal, request: &R) -> R::Re
 
 #[test]
 fn tokens_for_other_users_require_an_acl() {
-    let mut lone = start();
+    let mut node = start();
     let alice = Principal::user("alice");
     let own = CreateDelegationTokenRequest {
         max_lifetime_ms: -1,
         ..Default::default()
     };
-    let made = forwarded(&mut lone, &alice, &own);
+    let made = forwarded(&mut node, &alice, &own);
     assert_eq!(made.error_code, 0);
     let secret = TokenSecret::new("sesame");
     assert_eq!(*made.hmac, secret.hmac(&made.token_id), "by the node's key");
@@ -208,26 +208,26 @@ fn tokens_for_other_users_require_an_acl() {
         owner_principal_name: Some("bob".into()),
         ..own.clone()
     };
-    let refused = forwarded(&mut lone, &alice, &for_bob);
+    let refused = forwarded(&mut node, &alice, &for_bob);
     let code = ErrorCode::DelegationTokenAuthorizationFailed.code();
     assert_eq!(
         (refused.error_code, &*refused.principal_name),
         (code, "bob")
     );
     let root = Principal::user("root");
-    assert_eq!(forwarded(&mut lone, &root, &for_bob).error_code, 0);
+    assert_eq!(forwarded(&mut node, &root, &for_bob).error_code, 0);
 
     // A client that authenticated with a token can neither create nor renew tokens.
     let mut by_token = alice.clone();
     by_token.by_token = true;
     let code = ErrorCode::DelegationTokenRequestNotAllowed.code();
-    assert_eq!(forwarded(&mut lone, &by_token, &own).error_code, code);
+    assert_eq!(forwarded(&mut node, &by_token, &own).error_code, code);
     let renew = RenewDelegationTokenRequest {
         hmac: made.hmac.clone(),
         renew_period_ms: -1,
     };
-    assert_eq!(forwarded(&mut lone, &by_token, &renew).error_code, code);
+    assert_eq!(forwarded(&mut node, &by_token, &renew).error_code, code);
     let mismatch = ErrorCode::DelegationTokenOwnerMismatch.code();
-    assert_eq!(forwarded(&mut lone, &root, &renew).error_code, mismatch);
-    assert_eq!(forwarded(&mut lone, &alice, &renew).error_code, 0);
+    assert_eq!(forwarded(&mut node, &root, &renew).error_code, mismatch);
+    assert_eq!(forwarded(&mut node, &alice, &renew).error_code, 0);
 }

@@ -5,19 +5,19 @@ use std::net::IpAddr;
 use milena_protocol::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
 
 use crate::keys::register_other;
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const EVERYWHERE: &str =
     "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://n1:9093\noffsets.topic.replication.factor=1\n";
 
 /// The addresses returned to a client that connected to this address.
-fn advertised(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
-    lone.arrived_at = arrived_at.parse::<IpAddr>().unwrap();
-    let on = lone.connect();
-    let response = lone.request(on, 12, &MetadataRequest::default());
+fn advertised(node: &mut TestNode, arrived_at: &str) -> Vec<String> {
+    node.arrived_at = arrived_at.parse::<IpAddr>().unwrap();
+    let on = node.connect();
+    let response = node.request(on, 12, &MetadataRequest::default());
     let mine = response.brokers.iter().find(|broker| broker.node_id == 1);
     let mine = mine.expect("it names itself");
-    let cluster = lone.request(on, 1, &DescribeClusterRequest::default());
+    let cluster = node.request(on, 1, &DescribeClusterRequest::default());
     let also = cluster.brokers.iter().find(|broker| broker.broker_id == 1);
     let also = also.expect("it names itself");
     vec![
@@ -28,20 +28,20 @@ fn advertised(lone: &mut Lone, arrived_at: &str) -> Vec<String> {
 
 #[test]
 fn a_single_node_advertises_the_address_that_the_client_connected_to() {
-    let mut lone = Lone::start(EVERYWHERE);
-    assert_eq!(advertised(&mut lone, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
-    assert_eq!(advertised(&mut lone, "::1"), ["::1:9092"; 2]);
-    let on = lone.connect();
+    let mut node = TestNode::start(EVERYWHERE);
+    assert_eq!(advertised(&mut node, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
+    assert_eq!(advertised(&mut node, "::1"), ["::1:9092"; 2]);
+    let on = node.connect();
     let request = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
     };
-    lone.request(on, 4, &request);
-    lone.pass(5_000);
-    let found = lone.request(on, 4, &request);
+    node.request(on, 4, &request);
+    node.pass(5_000);
+    let found = node.request(on, 4, &request);
     assert_eq!(found.coordinators[0].host, "::1", "{found:?}");
 
     // From now on, all brokers must advertise the same address for this one.
-    register_other(&mut lone, true);
-    assert_eq!(advertised(&mut lone, "10.1.2.3"), ["n1:9092"; 2]);
+    register_other(&mut node, true);
+    assert_eq!(advertised(&mut node, "10.1.2.3"), ["n1:9092"; 2]);
 }

@@ -20,7 +20,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{OTHER, TIMEOUT, create_at, fetched, read, register_other, sent, set};
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
 const VERSION: i16 = 11;
@@ -28,14 +28,14 @@ const CONSUMER: i32 = -1;
 const VALUE_BYTES: usize = 1000;
 const SESSION: i32 = 77;
 
-fn start(keys: &str) -> Lone {
-    let mut lone = Lone::start(&format!("{TIMEOUT}num.replica.fetchers=1\n{keys}"));
-    register_other(&mut lone, true);
-    lone
+fn start(keys: &str) -> TestNode {
+    let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=1\n{keys}"));
+    register_other(&mut node, true);
+    node
 }
 
 /// Reassigns partition 0 to one more replica, which is out of sync.
-fn add_replica(lone: &mut Lone, replicas: [i32; 2]) {
+fn add_replica(node: &mut TestNode, replicas: [i32; 2]) {
     let partition = ReassignablePartition {
         partition_index: 0,
         replicas: Some(replicas.to_vec()),
@@ -47,16 +47,16 @@ fn add_replica(lone: &mut Lone, replicas: [i32; 2]) {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
+    let on = node.connect();
     assert_eq!(
-        lone.request(on, 0, &request).responses[0].partitions[0].error_code,
+        node.request(on, 0, &request).responses[0].partitions[0].error_code,
         0
     );
-    lone.pass(100);
+    node.pass(100);
 }
 
-fn catch_up_fetches(lone: &Lone) -> Vec<FetchRequest> {
-    let calls = sent(lone, ApiKey::Fetch).into_iter().map(|(.., call)| call);
+fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
+    let calls = sent(node, ApiKey::Fetch).into_iter().map(|(.., call)| call);
     calls
         .filter(|call| call.lane == Lane::CatchUp(0))
         .map(read)
@@ -65,22 +65,22 @@ fn catch_up_fetches(lone: &Lone) -> Vec<FetchRequest> {
 
 #[test]
 fn a_catch_up_fetch_has_the_configured_limits() {
-    let mut lone =
+    let mut node =
         start("replica.fetch.max.bytes=3000000\nreplica.fetch.response.max.bytes=40000000");
-    create_at(&mut lone, TOPIC, 1, &[OTHER]);
-    add_replica(&mut lone, [OTHER, 1]);
-    let first = &catch_up_fetches(&lone)[0];
+    create_at(&mut node, TOPIC, 1, &[OTHER]);
+    add_replica(&mut node, [OTHER, 1]);
+    let first = &catch_up_fetches(&node)[0];
     assert_eq!(first.topics[0].partitions[0].partition_max_bytes, 3_000_000);
     assert_eq!(first.max_bytes, 40_000_000);
 }
 
 #[test]
 fn a_throttled_catch_up_fetch_fits_into_the_quota() {
-    let mut lone = start("");
-    create_at(&mut lone, TOPIC, 1, &[OTHER]);
-    let on = lone.connect();
+    let mut node = start("");
+    create_at(&mut node, TOPIC, 1, &[OTHER]);
+    let on = node.connect();
     set(
-        &mut lone,
+        &mut node,
         on,
         2,
         TOPIC,
@@ -88,16 +88,16 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
         "*".into(),
     );
     set(
-        &mut lone,
+        &mut node,
         on,
         4,
         "1",
         "follower.replication.throttled.rate",
         "1000".into(),
     );
-    add_replica(&mut lone, [OTHER, 1]);
+    add_replica(&mut node, [OTHER, 1]);
     // The rate is measured over 11 windows of a second.
-    assert_eq!(catch_up_fetches(&lone)[0].max_bytes, 11_000);
+    assert_eq!(catch_up_fetches(&node)[0].max_bytes, 11_000);
 }
 
 /// Opens a session for a catch-up fetch, and reports an empty log.
@@ -120,12 +120,12 @@ fn has_an_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
 
 #[test]
 fn a_fetcher_without_partitions_closes_its_session() {
-    let mut lone = start("");
-    lone.peers = has_an_empty_log;
-    create_at(&mut lone, TOPIC, 1, &[OTHER]);
-    add_replica(&mut lone, [OTHER, 1]);
-    lone.pass(5000);
-    let fetches = catch_up_fetches(&lone).into_iter();
+    let mut node = start("");
+    node.peers = has_an_empty_log;
+    create_at(&mut node, TOPIC, 1, &[OTHER]);
+    add_replica(&mut node, [OTHER, 1]);
+    node.pass(5000);
+    let fetches = catch_up_fetches(&node).into_iter();
     let fetches: Vec<_> = fetches
         .map(|f| (f.session_id, f.session_epoch, f.topics.len()))
         .collect();
@@ -172,22 +172,22 @@ impl Authorizer for DeniesReplication {
 
 #[test]
 fn only_an_authorized_follower_evicts_the_session_of_a_consumer() {
-    let mut lone = start("max.incremental.fetch.session.cache.slots=1");
-    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
-    let on = lone.connect();
-    let open = |lone: &mut Lone, replica_id| {
-        lone.request(on, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
+    let mut node = start("max.incremental.fetch.session.cache.slots=1");
+    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    let on = node.connect();
+    let open = |node: &mut TestNode, replica_id| {
+        node.request(on, VERSION, &fetch(replica_id, (0, 0), &[(0, 0)]))
             .session_id
     };
-    let consumer = open(&mut lone, CONSUMER);
+    let consumer = open(&mut node, CONSUMER);
     assert_ne!(consumer, 0);
-    lone.authorizer = Some(Arc::new(DeniesReplication));
-    assert_eq!(open(&mut lone, OTHER), 0);
-    lone.authorizer = None;
-    assert_ne!(open(&mut lone, OTHER), 0);
-    let evicted = lone.request(on, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
+    node.authorizer = Some(Arc::new(DeniesReplication));
+    assert_eq!(open(&mut node, OTHER), 0);
+    node.authorizer = None;
+    assert_ne!(open(&mut node, OTHER), 0);
+    let evicted = node.request(on, VERSION, &fetch(CONSUMER, (consumer, 1), &[]));
     assert_eq!(evicted.error_code, ErrorCode::FetchSessionIdNotFound.code());
-    assert_eq!(open(&mut lone, CONSUMER), 0);
+    assert_eq!(open(&mut node, CONSUMER), 0);
 }
 
 /// Counts the reads of partitions, each of which is authorized.
@@ -201,7 +201,7 @@ impl Authorizer for ReadCounter {
     }
 }
 
-fn produce_to_each(lone: &mut Lone, partitions: i32) {
+fn produce_to_each(node: &mut TestNode, partitions: i32) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
         timestamp: Timestamp(1),
@@ -223,8 +223,8 @@ fn produce_to_each(lone: &mut Lone, partitions: i32) {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 9, &request);
+    let on = node.connect();
+    let response = node.request(on, 9, &request);
     assert!(
         response.responses[0]
             .partition_responses
@@ -235,14 +235,14 @@ fn produce_to_each(lone: &mut Lone, partitions: i32) {
 
 /// Fetches two batches of each partition in one session. Returns the partitions in the order of their batches, and the
 /// number of reads.
-fn catch_up(lone: &mut Lone, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
+fn catch_up(node: &mut TestNode, replica_id: i32, partitions: i32) -> (Vec<i32>, usize) {
     let counter = Arc::new(ReadCounter::default());
-    lone.authorizer = Some(counter.clone());
-    let (on, mut session_id, mut order) = (lone.connect(), 0, Vec::new());
+    node.authorizer = Some(counter.clone());
+    let (on, mut session_id, mut order) = (node.connect(), 0, Vec::new());
     let mut offsets = vec![0; partitions as usize];
     let mut positions: Vec<_> = (0..partitions).map(|partition| (partition, 0)).collect();
     for epoch in 0..partitions / 2 {
-        let response = lone.request(
+        let response = node.request(
             on,
             VERSION,
             &fetch(replica_id, (session_id, epoch), &positions),
@@ -272,11 +272,11 @@ fn catch_up(lone: &mut Lone, replica_id: i32, partitions: i32) -> (Vec<i32>, usi
 #[test]
 fn lagging_partitions_take_turns_at_a_linear_cost() {
     const PARTITIONS: i32 = 400;
-    let mut lone = start("");
-    create_at(&mut lone, TOPIC, PARTITIONS, &[1, OTHER]);
-    produce_to_each(&mut lone, PARTITIONS);
-    produce_to_each(&mut lone, PARTITIONS);
-    let (order, reads) = catch_up(&mut lone, OTHER, PARTITIONS);
+    let mut node = start("");
+    create_at(&mut node, TOPIC, PARTITIONS, &[1, OTHER]);
+    produce_to_each(&mut node, PARTITIONS);
+    produce_to_each(&mut node, PARTITIONS);
+    let (order, reads) = catch_up(&mut node, OTHER, PARTITIONS);
     assert_eq!(
         order,
         (0..PARTITIONS).chain(0..PARTITIONS).collect::<Vec<_>>()
@@ -287,11 +287,11 @@ fn lagging_partitions_take_turns_at_a_linear_cost() {
 
 #[test]
 fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
-    let mut lone = start("");
-    create_at(&mut lone, TOPIC, 1, &[1]);
-    let on = lone.connect();
+    let mut node = start("");
+    create_at(&mut node, TOPIC, 1, &[1]);
+    let on = node.connect();
     set(
-        &mut lone,
+        &mut node,
         on,
         2,
         TOPIC,
@@ -299,15 +299,15 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
         "*".into(),
     );
     set(
-        &mut lone,
+        &mut node,
         on,
         4,
         "1",
         "leader.replication.throttled.rate",
         "10".into(),
     );
-    add_replica(&mut lone, [1, OTHER]);
-    (0..3).for_each(|_| produce_to_each(&mut lone, 1));
+    add_replica(&mut node, [1, OTHER]);
+    (0..3).for_each(|_| produce_to_each(&mut node, 1));
     let has_records = |response: &FetchResponse| {
         let mut all = response
             .responses
@@ -319,26 +319,26 @@ fn a_throttled_follower_gets_its_records_once_the_quota_allows_it() {
                 .is_some_and(|records| !records.is_empty())
         })
     };
-    let first = lone.request(on, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
+    let first = node.request(on, VERSION, &fetch(OTHER, (0, 0), &[(0, 0)]));
     assert!(has_records(&first));
-    let next = |lone: &mut Lone, epoch, positions: &[(i32, i64)]| {
-        has_records(&lone.request(
+    let next = |node: &mut TestNode, epoch, positions: &[(i32, i64)]| {
+        has_records(&node.request(
             on,
             VERSION,
             &fetch(OTHER, (first.session_id, epoch), positions),
         ))
     };
-    assert!(!next(&mut lone, 1, &[(0, 1)]));
-    lone.pass(200);
-    assert!(!next(&mut lone, 2, &[]));
+    assert!(!next(&mut node, 1, &[(0, 1)]));
+    node.pass(200);
+    assert!(!next(&mut node, 2, &[]));
     set(
-        &mut lone,
+        &mut node,
         on,
         4,
         "1",
         "leader.replication.throttled.rate",
         "1000000".into(),
     );
-    lone.pass(200);
-    assert!(next(&mut lone, 3, &[]));
+    node.pass(200);
+    assert!(next(&mut node, 3, &[]));
 }

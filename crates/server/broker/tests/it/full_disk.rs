@@ -10,18 +10,18 @@ use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfi
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const TOPIC: i8 = 2;
 const KEY: &str = "retention.on.full";
 const ROOM: u64 = 1024 * 1024;
 
-fn create(lone: &mut Lone, name: &'static str, configs: &[(&str, &str)]) -> i16 {
-    create_wide(lone, name, 1, configs)
+fn create(node: &mut TestNode, name: &'static str, configs: &[(&str, &str)]) -> i16 {
+    create_wide(node, name, 1, configs)
 }
 
 fn create_wide(
-    lone: &mut Lone,
+    node: &mut TestNode,
     name: &'static str,
     partitions: i32,
     configs: &[(&str, &str)],
@@ -45,22 +45,22 @@ fn create_wide(
         topics: vec![topic],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 7, &request);
-    lone.pass(100);
+    let on = node.connect();
+    let response = node.request(on, 7, &request);
+    node.pass(100);
     response.topics[0].error_code
 }
 
 /// Writes records of 10,000 bytes, and returns whether all were accepted.
-fn write(lone: &mut Lone, topic: &'static str, records: usize) -> bool {
-    write_to(lone, topic, 0, records)
+fn write(node: &mut TestNode, topic: &'static str, records: usize) -> bool {
+    write_to(node, topic, 0, records)
 }
 
-fn write_to(lone: &mut Lone, topic: &'static str, index: i32, records: usize) -> bool {
-    let on = lone.connect();
+fn write_to(node: &mut TestNode, topic: &'static str, index: i32, records: usize) -> bool {
+    let on = node.connect();
     let mut batch = BatchBuilder::new(Codec::NONE);
     let record = NewRecord {
-        timestamp: lone.now.wall,
+        timestamp: node.now.wall,
         value: Some(&[7; 10_000]),
         ..Default::default()
     };
@@ -80,24 +80,24 @@ fn write_to(lone: &mut Lone, topic: &'static str, index: i32, records: usize) ->
             }],
             ..Default::default()
         };
-        let response = lone.request(on, 12, &request);
+        let response = node.request(on, 12, &request);
         response.responses[0].partition_responses[0].error_code == 0
     })
 }
 
-fn delete(lone: &mut Lone, topic: &'static str) {
+fn delete(node: &mut TestNode, topic: &'static str) {
     let request = DeleteTopicsRequest {
         topic_names: vec![topic.into()],
         timeout_ms: 1_000,
         ..Default::default()
     };
-    let on = lone.connect();
-    assert_eq!(lone.request(on, 5, &request).responses[0].error_code, 0);
-    lone.pass(100);
+    let on = node.connect();
+    assert_eq!(node.request(on, 5, &request).responses[0].error_code, 0);
+    node.pass(100);
 }
 
 /// The log start offset.
-fn begin(lone: &mut Lone, topic: &'static str) -> i64 {
+fn begin(node: &mut TestNode, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![list_offsets_request::ListOffsetsTopic {
@@ -109,12 +109,12 @@ fn begin(lone: &mut Lone, topic: &'static str) -> i64 {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    lone.request(on, 7, &request).topics[0].partitions[0].offset
+    let on = node.connect();
+    node.request(on, 7, &request).topics[0].partitions[0].offset
 }
 
 /// Sets or deletes `retention.on.full`, and returns the error code.
-fn set(lone: &mut Lone, topic: &'static str, value: Option<&str>) -> i16 {
+fn set(node: &mut TestNode, topic: &'static str, value: Option<&str>) -> i16 {
     let config = incremental_alter_configs_request::AlterableConfig {
         name: KEY.into(),
         config_operation: i8::from(value.is_none()),
@@ -128,15 +128,15 @@ fn set(lone: &mut Lone, topic: &'static str, value: Option<&str>) -> i16 {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 1, &request);
+    let on = node.connect();
+    let response = node.request(on, 1, &request);
     assert_eq!(response.responses.len(), 1, "{response:?}");
-    lone.pass(100);
+    node.pass(100);
     response.responses[0].error_code
 }
 
 /// The topic's `retention.on.full` according to DescribeConfigs.
-fn shown(lone: &mut Lone, topic: &'static str) -> Option<String> {
+fn shown(node: &mut TestNode, topic: &'static str) -> Option<String> {
     let request = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
             resource_type: TOPIC,
@@ -145,47 +145,47 @@ fn shown(lone: &mut Lone, topic: &'static str) -> Option<String> {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 4, &request);
+    let on = node.connect();
+    let response = node.request(on, 4, &request);
     let config = response.results[0].configs.first()?;
     config.value.as_ref().map(Str::to_string)
 }
 
 /// A node whose disk is nearly full.
-fn crowded() -> (SimDisk, Lone) {
+fn crowded() -> (SimDisk, TestNode) {
     let sim = SimDisk::new(1);
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
-    let mut lone = Lone::on(
+    let mut node = TestNode::on(
         disk.clone(),
         Path::new("/data"),
         "log.dir.reserve.bytes=65536\n",
     );
-    assert_eq!(create(&mut lone, "kept", &[]), 0);
+    assert_eq!(create(&mut node, "kept", &[]), 0);
     assert_eq!(
-        create(&mut lone, "compacted", &[("cleanup.policy", "compact")]),
+        create(&mut node, "compacted", &[("cleanup.policy", "compact")]),
         0
     );
-    assert_eq!(create(&mut lone, "ring", &[(KEY, "true")]), 0);
+    assert_eq!(create(&mut node, "ring", &[(KEY, "true")]), 0);
     let space = disk.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free + ROOM));
-    (sim, lone)
+    (sim, node)
 }
 
 #[test]
 fn only_a_topic_with_retention_on_full_drops_its_oldest_segments() {
-    let (_sim, mut lone) = crowded();
-    assert!(write(&mut lone, "kept", 20));
+    let (_sim, mut node) = crowded();
+    assert!(write(&mut node, "kept", 20));
     assert!(
-        write(&mut lone, "ring", 500),
+        write(&mut node, "ring", 500),
         "more than five times the room"
     );
-    assert!(begin(&mut lone, "ring") > 300);
-    assert_eq!(begin(&mut lone, "kept"), 0);
+    assert!(begin(&mut node, "ring") > 300);
+    assert_eq!(begin(&mut node, "kept"), 0);
 
-    assert_eq!(set(&mut lone, "ring", None), 0);
-    assert!(!write(&mut lone, "ring", 500), "it refuses like others now");
-    assert!(!write(&mut lone, "kept", 1));
-    assert_eq!(begin(&mut lone, "kept"), 0);
+    assert_eq!(set(&mut node, "ring", None), 0);
+    assert!(!write(&mut node, "ring", 500), "it refuses like others now");
+    assert!(!write(&mut node, "kept", 1));
+    assert_eq!(begin(&mut node, "kept"), 0);
 }
 
 /// Opens all segments of the topic `ring`. Like a hard link, this keeps their space in use after they are removed.
@@ -198,36 +198,36 @@ fn hold_segments(sim: &SimDisk) -> Vec<Arc<dyn File>> {
 
 #[test]
 fn space_that_is_freed_late_costs_no_further_segments() {
-    let (sim, mut lone) = crowded();
-    assert!(write(&mut lone, "ring", 50));
-    assert_eq!(begin(&mut lone, "ring"), 0);
+    let (sim, mut node) = crowded();
+    assert!(write(&mut node, "ring", 50));
+    assert_eq!(begin(&mut node, "ring"), 0);
     let held = hold_segments(&sim);
-    assert!(!write(&mut lone, "ring", 100));
+    assert!(!write(&mut node, "ring", 100));
     // Records are accepted again from 256 KiB of free space, and a segment has three records.
-    let first = begin(&mut lone, "ring");
+    let first = begin(&mut node, "ring");
     assert!((1..=30).contains(&first), "{first}");
     for _ in 0..10 {
-        lone.pass(3_000);
-        assert!(!write(&mut lone, "ring", 1));
+        node.pass(3_000);
+        assert!(!write(&mut node, "ring", 1));
     }
-    assert_eq!(begin(&mut lone, "ring"), first);
+    assert_eq!(begin(&mut node, "ring"), first);
     drop(held);
-    assert!(write(&mut lone, "ring", 1));
-    assert_eq!(begin(&mut lone, "ring"), first);
-    assert!(write(&mut lone, "ring", 200));
+    assert!(write(&mut node, "ring", 1));
+    assert_eq!(begin(&mut node, "ring"), first);
+    assert!(write(&mut node, "ring", 200));
 }
 
 #[test]
 fn segments_are_dropped_again_after_a_timeout_that_doubles() {
-    let (sim, mut lone) = crowded();
-    assert!(write(&mut lone, "ring", 85));
+    let (sim, mut node) = crowded();
+    assert!(write(&mut node, "ring", 85));
     let _held = hold_segments(&sim);
-    assert!(!write(&mut lone, "ring", 100));
+    assert!(!write(&mut node, "ring", 100));
     let drops = [61_000, 61_000, 61_000].map(|millis| {
-        let before = begin(&mut lone, "ring");
-        lone.pass(millis);
-        assert!(!write(&mut lone, "ring", 1));
-        begin(&mut lone, "ring") > before
+        let before = begin(&mut node, "ring");
+        node.pass(millis);
+        assert!(!write(&mut node, "ring", 1));
+        begin(&mut node, "ring") > before
     });
     assert_eq!(drops, [true, false, true]);
 }
@@ -235,29 +235,29 @@ fn segments_are_dropped_again_after_a_timeout_that_doubles() {
 /// Each of these partitions needs several blocks for a clean stop, and the reserve has 32.
 const WIDE: i32 = 40;
 
-fn with_small_reserve(sim: &SimDisk) -> Lone {
+fn with_small_reserve(sim: &SimDisk) -> TestNode {
     let keys = "log.dir.reserve.bytes=131072\nlog.segment.delete.delay.ms=1000\nlog.retention.check.interval.ms=20000\n";
-    Lone::on(Arc::new(sim.clone()), Path::new("/data"), keys)
+    TestNode::on(Arc::new(sim.clone()), Path::new("/data"), keys)
 }
 
 /// A node whose disk has no free byte, with a record in each partition of the topic `wide`.
-fn full_with_many_partitions(retention_ms: &str) -> (SimDisk, Lone) {
+fn full_with_many_partitions(retention_ms: &str) -> (SimDisk, TestNode) {
     let sim = SimDisk::new(1);
-    let mut lone = with_small_reserve(&sim);
+    let mut node = with_small_reserve(&sim);
     let retention = [("retention.ms", retention_ms)];
-    assert_eq!(create_wide(&mut lone, "wide", WIDE, &retention), 0);
-    assert_eq!(create(&mut lone, "fill", &[]), 0);
-    assert!((0..WIDE).all(|index| write_to(&mut lone, "wide", index, 1)));
-    assert!(write(&mut lone, "fill", 100));
+    assert_eq!(create_wide(&mut node, "wide", WIDE, &retention), 0);
+    assert_eq!(create(&mut node, "fill", &[]), 0);
+    assert!((0..WIDE).all(|index| write_to(&mut node, "wide", index, 1)));
+    assert!(write(&mut node, "fill", 100));
     let space = sim.space(Path::new("/data")).unwrap();
     sim.set_quota(Some(space.total - space.free));
-    assert!(!write(&mut lone, "fill", 1));
-    (sim, lone)
+    assert!(!write(&mut node, "fill", 1));
+    (sim, node)
 }
 
 /// The log start offset and the high watermark that all partitions of `wide` have.
-fn offsets_of_wide(lone: &Lone) -> (i64, i64) {
-    let all = lone.parts.broker.partitions.all_open();
+fn offsets_of_wide(node: &TestNode) -> (i64, i64) {
+    let all = node.parts.broker.partitions.all_open();
     let wide = all
         .iter()
         .filter(|(_, hosted)| hosted.partition.name.topic == "wide");
@@ -271,49 +271,49 @@ fn offsets_of_wide(lone: &Lone) -> (i64, i64) {
 
 #[test]
 fn a_node_with_many_partitions_restarts_on_a_full_disk_and_deletes_a_topic() {
-    let (sim, mut lone) = full_with_many_partitions("-1");
+    let (sim, mut node) = full_with_many_partitions("-1");
     for is_stopped in [true, false, true] {
         if is_stopped {
-            lone.parts.broker.partitions.close(lone.now);
+            node.parts.broker.partitions.close(node.now);
             assert!(!is_marked_clean(&sim, "/data"));
         }
-        drop(lone);
+        drop(node);
         // A stop makes the records durable, also without the marker.
         sim.power_cut_losing_all();
-        lone = with_small_reserve(&sim);
-        assert_eq!(offsets_of_wide(&lone), (0, 1));
-        assert!(!write(&mut lone, "fill", 1));
+        node = with_small_reserve(&sim);
+        assert_eq!(offsets_of_wide(&node), (0, 1));
+        assert!(!write(&mut node, "fill", 1));
     }
-    delete(&mut lone, "fill");
-    lone.pass(2_000);
+    delete(&mut node, "fill");
+    node.pass(2_000);
     sim.set_quota(None);
-    assert!(write(&mut lone, "wide", 1));
-    lone.parts.broker.partitions.close(lone.now);
+    assert!(write(&mut node, "wide", 1));
+    node.parts.broker.partitions.close(node.now);
     assert!(is_marked_clean(&sim, "/data"));
 }
 
 #[test]
 fn retention_frees_a_full_disk_with_many_partitions() {
-    let (_sim, mut lone) = full_with_many_partitions("1000");
-    lone.pass(30_000);
-    assert_eq!(offsets_of_wide(&lone), (1, 1));
-    delete(&mut lone, "fill");
-    lone.pass(2_000);
-    assert!(write(&mut lone, "wide", 1));
+    let (_sim, mut node) = full_with_many_partitions("1000");
+    node.pass(30_000);
+    assert_eq!(offsets_of_wide(&node), (1, 1));
+    delete(&mut node, "fill");
+    node.pass(2_000);
+    assert!(write(&mut node, "wide", 1));
 }
 
 #[test]
 fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
     let sim = SimDisk::new(1);
-    let mut lone = with_small_reserve(&sim);
-    assert_eq!(create(&mut lone, "t", &[]), 0);
-    assert!(write(&mut lone, "t", 1));
-    drop(lone);
+    let mut node = with_small_reserve(&sim);
+    assert_eq!(create(&mut node, "t", &[]), 0);
+    assert!(write(&mut node, "t", 1));
+    drop(node);
     sim.kill();
     sim.fail(Op::SetLen, "/data/t-0", ErrorKind::StorageFull, u32::MAX);
-    let mut lone = with_small_reserve(&sim);
-    assert!(lone.parts.broker.partitions.all_open().is_empty());
-    delete(&mut lone, "t");
+    let mut node = with_small_reserve(&sim);
+    assert!(node.parts.broker.partitions.all_open().is_empty());
+    delete(&mut node, "t");
     let names = sim.list(Path::new("/data")).unwrap();
     assert!(!names.iter().any(|entry| entry.name.starts_with("t-0")));
 }
@@ -322,14 +322,14 @@ fn a_log_that_cannot_be_opened_on_a_full_disk_can_be_deleted() {
 fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
     let sim = SimDisk::new(1);
     let keys = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n";
-    let mut lone = Lone::on(Arc::new(sim.clone()), Path::new("/data"), keys);
-    let fetch_offsets = |lone: &mut Lone| {
+    let mut node = TestNode::on(Arc::new(sim.clone()), Path::new("/data"), keys);
+    let fetch_offsets = |node: &mut TestNode| {
         let request = OffsetFetchRequest {
             group_id: "g".into(),
             ..Default::default()
         };
-        let on = lone.connect();
-        lone.request(on, 7, &request).error_code
+        let on = node.connect();
+        node.request(on, 7, &request).error_code
     };
     let internal = "/data/__consumer_offsets-0";
     sim.fail(Op::CreateDir, internal, ErrorKind::StorageFull, u32::MAX);
@@ -337,19 +337,19 @@ fn a_coordinator_loads_a_partition_whose_log_could_not_be_opened_at_first() {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
     };
-    let on = lone.connect();
-    lone.request(on, 6, &find);
-    lone.pass(3_000);
-    assert_ne!(fetch_offsets(&mut lone), 0);
+    let on = node.connect();
+    node.request(on, 6, &find);
+    node.pass(3_000);
+    assert_ne!(fetch_offsets(&mut node), 0);
     sim.heal();
-    lone.pass(3_000);
-    assert_eq!(fetch_offsets(&mut lone), 0);
+    node.pass(3_000);
+    assert_eq!(fetch_offsets(&mut node), 0);
 }
 
 /// A node with two log directories. The second one does not hold the metadata log.
-fn with_two_directories(sim: &SimDisk) -> Lone {
+fn with_two_directories(sim: &SimDisk) -> TestNode {
     let dirs = "log.dirs=/first,/second\n";
-    Lone::on(Arc::new(sim.clone()), Path::new("/first"), dirs)
+    TestNode::on(Arc::new(sim.clone()), Path::new("/first"), dirs)
 }
 
 fn is_marked_clean(sim: &SimDisk, dir: &str) -> bool {
@@ -362,7 +362,7 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
     // The sync of each file still reports its failed writes after a sync of the file system has failed.
     for (op, is_offline) in [(Op::SyncAll, false), (Op::SyncDir, true)] {
         let sim = SimDisk::new(1);
-        let mut lone = with_two_directories(&sim);
+        let mut node = with_two_directories(&sim);
         sim.fail(op, "/second", ErrorKind::StorageFull, 1);
         // Many new logs are made durable together, with a sync of the file system.
         let request = CreateTopicsRequest {
@@ -374,12 +374,12 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
             }],
             ..Default::default()
         };
-        let on = lone.connect();
-        assert_eq!(lone.request(on, 7, &request).topics[0].error_code, 0);
-        lone.pass(61_000);
-        let partitions = &lone.parts.broker.partitions;
+        let on = node.connect();
+        assert_eq!(node.request(on, 7, &request).topics[0].error_code, 0);
+        node.pass(61_000);
+        let partitions = &node.parts.broker.partitions;
         assert_eq!(partitions.dirs.get(1).is_offline(), is_offline, "{op:?}");
-        partitions.close(lone.now);
+        partitions.close(node.now);
         assert!(!is_marked_clean(&sim, "/second"), "{op:?}");
     }
 }
@@ -388,34 +388,34 @@ fn a_sync_without_space_leaves_the_directory_unclean() {
 fn a_sync_without_space_is_survived_for_a_checkpoint_but_not_for_a_segment() {
     for (file, is_offline) in [("offset-checkpoint.tmp", false), ("0.log", true)] {
         let sim = SimDisk::new(1);
-        let mut lone = with_two_directories(&sim);
+        let mut node = with_two_directories(&sim);
         for topic in ["a", "b"] {
-            assert_eq!(create(&mut lone, topic, &[]), 0);
+            assert_eq!(create(&mut node, topic, &[]), 0);
         }
-        lone.pass(61_000);
+        node.pass(61_000);
         sim.fail(Op::Sync, file, ErrorKind::StorageFull, 1);
-        let is_written = write(&mut lone, "a", 10);
-        lone.pass(61_000);
-        let dirs = lone.parts.broker.partitions.dirs.all();
+        let is_written = write(&mut node, "a", 10);
+        node.pass(61_000);
+        let dirs = node.parts.broker.partitions.dirs.all();
         assert_eq!(
             dirs.iter().any(|dir| dir.is_offline()),
             is_offline,
             "{file}"
         );
-        assert!(is_offline || (is_written && write(&mut lone, "a", 1)));
+        assert!(is_offline || (is_written && write(&mut node, "a", 1)));
     }
 }
 
 #[test]
 fn a_sync_that_fails_during_recovery_is_not_repeated() {
     let sim = SimDisk::new(1);
-    let mut lone = with_two_directories(&sim);
+    let mut node = with_two_directories(&sim);
     for topic in ["a", "b"] {
-        assert_eq!(create(&mut lone, topic, &[]), 0);
-        assert!(write(&mut lone, topic, 5));
+        assert_eq!(create(&mut node, topic, &[]), 0);
+        assert!(write(&mut node, topic, 5));
     }
-    lone.parts.broker.partitions.close(lone.now);
-    drop(lone);
+    node.parts.broker.partitions.close(node.now);
+    drop(node);
     sim.kill();
     // Without the marker and the producer snapshots, recovery rebuilds and syncs the indexes.
     let second = Path::new("/second");
@@ -428,38 +428,38 @@ fn a_sync_that_fails_during_recovery_is_not_repeated() {
     for log in ["/second/a-0", "/second/b-0"] {
         sim.fail(Op::Sync, log, ErrorKind::Other, 1);
     }
-    let lone = with_two_directories(&sim);
-    let partitions = &lone.parts.broker.partitions;
+    let node = with_two_directories(&sim);
+    let partitions = &node.parts.broker.partitions;
     assert!(partitions.dirs.get(1).is_offline());
-    partitions.close(lone.now);
+    partitions.close(node.now);
     assert!(is_marked_clean(&sim, "/first") && !is_marked_clean(&sim, "/second"));
 }
 
 #[test]
 fn the_key_is_shown_on_its_topic_and_deleted_with_it() {
-    let (_sim, mut lone) = crowded();
-    assert_eq!(shown(&mut lone, "ring").as_deref(), Some("true"));
-    assert_eq!(shown(&mut lone, "kept"), None);
-    assert_eq!(set(&mut lone, "kept", Some("true")), 0);
-    assert_eq!(shown(&mut lone, "kept").as_deref(), Some("true"));
+    let (_sim, mut node) = crowded();
+    assert_eq!(shown(&mut node, "ring").as_deref(), Some("true"));
+    assert_eq!(shown(&mut node, "kept"), None);
+    assert_eq!(set(&mut node, "kept", Some("true")), 0);
+    assert_eq!(shown(&mut node, "kept").as_deref(), Some("true"));
 
     let invalid = ErrorCode::InvalidConfig.code();
-    assert_eq!(set(&mut lone, "kept", Some("maybe")), invalid);
-    assert_eq!(set(&mut lone, "compacted", Some("true")), invalid);
+    assert_eq!(set(&mut node, "kept", Some("maybe")), invalid);
+    assert_eq!(set(&mut node, "compacted", Some("true")), invalid);
     assert_eq!(
-        set(&mut lone, "missing", Some("true")),
+        set(&mut node, "missing", Some("true")),
         ErrorCode::UnknownTopicOrPartition.code()
     );
     assert_eq!(
         create(
-            &mut lone,
+            &mut node,
             "c",
             &[(KEY, "true"), ("cleanup.policy", "compact")]
         ),
         invalid
     );
 
-    delete(&mut lone, "ring");
-    assert_eq!(create(&mut lone, "ring", &[]), 0);
-    assert_eq!(shown(&mut lone, "ring"), None);
+    delete(&mut node, "ring");
+    assert_eq!(create(&mut node, "ring", &[]), 0);
+    assert_eq!(shown(&mut node, "ring"), None);
 }

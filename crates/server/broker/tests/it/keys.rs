@@ -13,7 +13,7 @@ use milena_connection::call;
 use milena_disk::{Disk, Op, SimDisk};
 use milena_protocol::*;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::memory::{TOPIC, first_batch, init};
 use crate::replica::CLUSTER;
 use crate::start::NODE;
@@ -29,7 +29,7 @@ pub const OTHER: i32 = 2;
 pub const TIMEOUT: &str = "broker.session.timeout.ms=3600000\n";
 
 /// Registers the other broker. If it does not `serve`, it is in no ISR.
-pub fn register_other(lone: &mut Lone, serves: bool) {
+pub fn register_other(node: &mut TestNode, serves: bool) {
     let features = milena_metadata::supported_features().into_iter();
     let features = features.map(|(name, range)| broker_registration_request::Feature {
         name: name.into(),
@@ -50,9 +50,9 @@ pub fn register_other(lone: &mut Lone, serves: bool) {
         log_dirs: vec![Uuid::from_parts(6, 6)],
         ..Default::default()
     };
-    lone.listener = CONTROLLERS;
-    let on = lone.connect();
-    let registered = lone.request(on, 4, &registration);
+    node.listener = CONTROLLERS;
+    let on = node.connect();
+    let registered = node.request(on, 4, &registration);
     assert_eq!(registered.error_code, 0);
     if serves {
         let heartbeat = BrokerHeartbeatRequest {
@@ -61,13 +61,13 @@ pub fn register_other(lone: &mut Lone, serves: bool) {
             current_metadata_offset: registered.broker_epoch,
             ..Default::default()
         };
-        assert!(!lone.request(on, 1, &heartbeat).is_fenced);
+        assert!(!node.request(on, 1, &heartbeat).is_fenced);
     }
-    lone.listener = BROKERS;
+    node.listener = BROKERS;
 }
 
 /// Creates a topic whose partitions all have these replicas. The first one is the leader.
-pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas: &[i32]) {
+pub fn create_at(node: &mut TestNode, name: &'static str, partitions: i32, replicas: &[i32]) {
     let assigned = |partition_index| create_topics_request::CreatableReplicaAssignment {
         partition_index,
         broker_ids: replicas.to_vec(),
@@ -83,15 +83,15 @@ pub fn create_at(lone: &mut Lone, name: &'static str, partitions: i32, replicas:
         topics: vec![topic],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 7, &request);
+    let on = node.connect();
+    let response = node.request(on, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
-    lone.pass(100);
+    node.pass(100);
 }
 
 /// Sets one dynamic config of a resource (2 is a topic, 4 a broker, 16 a metrics subscription).
 pub fn set(
-    lone: &mut Lone,
+    node: &mut TestNode,
     on: ConnectionId,
     kind: i8,
     resource: &'static str,
@@ -111,15 +111,15 @@ pub fn set(
         }],
         ..Default::default()
     };
-    let response = lone.request(on, 1, &request);
+    let response = node.request(on, 1, &request);
     assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Sends a request, and returns the response and its latency in milliseconds.
-pub fn timed<R: Request>(lone: &mut Lone, version: i16, request: &R) -> (R::Response, u128) {
-    let (on, sent_at) = (lone.connect(), lone.now);
-    let response = lone.request(on, version, request);
-    (response, lone.now.mono.since(sent_at.mono).as_millis())
+pub fn timed<R: Request>(node: &mut TestNode, version: i16, request: &R) -> (R::Response, u128) {
+    let (on, sent_at) = (node.connect(), node.now);
+    let response = node.request(on, version, request);
+    (response, node.now.mono.since(sent_at.mono).as_millis())
 }
 
 /// Decodes a request to another node.
@@ -131,8 +131,8 @@ pub fn read<R: Request>(call: &PeerCall) -> R {
 }
 
 /// The requests of one API to other nodes, each with its send time and timeout in milliseconds.
-pub fn sent(lone: &Lone, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
-    let calls = lone
+pub fn sent(node: &TestNode, api: ApiKey) -> Vec<(u64, u128, &PeerCall)> {
+    let calls = node
         .calls
         .iter()
         .filter(|(_, call)| call.request.api() == api);
@@ -152,10 +152,10 @@ replica.fetch.wait.max.ms=70
 replica.socket.timeout.ms=1234
 num.replica.fetchers=3
 ";
-    let mut lone = Lone::start(&format!("{TIMEOUT}{keys}"));
-    register_other(&mut lone, true);
-    create_at(&mut lone, TOPIC, 6, &[OTHER, 1]);
-    let fetches = sent(&lone, ApiKey::Fetch);
+    let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
+    register_other(&mut node, true);
+    create_at(&mut node, TOPIC, 6, &[OTHER, 1]);
+    let fetches = sent(&node, ApiKey::Fetch);
     let lanes: BTreeSet<Lane> = fetches.iter().map(|(_, _, call)| call.lane).collect();
     assert_eq!(lanes, (0..3).map(Lane::Fetch).collect());
     for (_, time_limit, call) in fetches {
@@ -214,10 +214,10 @@ controller.quorum.request.timeout.ms=1234
 controller.quorum.retry.backoff.ms=77
 controller.quorum.election.backoff.max.ms=800
 ";
-    let mut lone = Lone::begin(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
-    lone.peers = names_a_snapshot;
-    lone.listener = CONTROLLERS;
-    let on = lone.connect();
+    let mut node = TestNode::begin(Arc::new(SimDisk::new(1)), Path::new(DATA), keys);
+    node.peers = names_a_snapshot;
+    node.listener = CONTROLLERS;
+    let on = node.connect();
     let elected = begin_quorum_epoch_request::PartitionData {
         leader_id: OTHER,
         leader_epoch: 5,
@@ -230,14 +230,14 @@ controller.quorum.election.backoff.max.ms=800
         }],
         ..Default::default()
     };
-    lone.request(on, 0, &request);
-    lone.pass(100);
-    let (_, time_limit, fetch) = sent(&lone, ApiKey::Fetch)[0];
+    node.request(on, 0, &request);
+    node.pass(100);
+    let (_, time_limit, fetch) = sent(&node, ApiKey::Fetch)[0];
     assert_eq!(
         (read::<FetchRequest>(fetch).max_bytes, time_limit),
         (1111, 1234)
     );
-    let tries = sent(&lone, ApiKey::FetchSnapshot);
+    let tries = sent(&node, ApiKey::FetchSnapshot);
     assert_eq!(read::<FetchSnapshotRequest>(tries[0].2).max_bytes, 2222);
     assert_eq!(tries[1].0 - tries[0].0, 77);
 
@@ -255,11 +255,11 @@ controller.quorum.election.backoff.max.ms=800
         }],
         ..Default::default()
     };
-    lone.forget();
-    let resigned_at = lone.now.mono.as_millis();
-    lone.request(on, 0, &request);
-    lone.pass(500);
-    assert_eq!(sent(&lone, ApiKey::Vote)[0].0 - resigned_at, 400);
+    node.forget();
+    let resigned_at = node.now.mono.as_millis();
+    node.request(on, 0, &request);
+    node.pass(500);
+    assert_eq!(sent(&node, ApiKey::Vote)[0].0 - resigned_at, 400);
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn brokers_reach_each_other_by_the_listener_of_their_protocol() {
     );
 }
 
-fn commit(lone: &mut Lone) -> (i16, u128) {
+fn commit(node: &mut TestNode) -> (i16, u128) {
     let request = OffsetCommitRequest {
         group_id: "g".into(),
         generation_id_or_member_epoch: -1,
@@ -292,11 +292,11 @@ fn commit(lone: &mut Lone) -> (i16, u128) {
         }],
         ..Default::default()
     };
-    let (response, elapsed_ms) = timed(lone, 8, &request);
+    let (response, elapsed_ms) = timed(node, 8, &request);
     (response.topics[0].partitions[0].error_code, elapsed_ms)
 }
 
-fn committed(lone: &mut Lone) -> i64 {
+fn committed(node: &mut TestNode) -> i64 {
     let request = OffsetFetchRequest {
         group_id: "g".into(),
         topics: Some(vec![offset_fetch_request::OffsetFetchRequestTopic {
@@ -305,7 +305,7 @@ fn committed(lone: &mut Lone) -> i64 {
         }]),
         ..Default::default()
     };
-    let response = timed(lone, 7, &request).0;
+    let response = timed(node, 7, &request).0;
     response.topics[0].partitions[0].committed_offset
 }
 
@@ -315,14 +315,14 @@ fn offsets_expire_after_their_retention_when_it_is_checked() {
 offsets.retention.minutes=2
 offsets.retention.check.interval.ms=10000
 ";
-    let mut lone = Lone::start(keys);
-    create_at(&mut lone, TOPIC, 1, &[1]);
-    create_at(&mut lone, OFFSETS, 1, &[1]);
-    assert_eq!(commit(&mut lone).0, 0);
-    lone.pass(119_000);
-    assert_eq!(committed(&mut lone), 9);
-    lone.pass(12_000);
-    assert_eq!(committed(&mut lone), -1);
+    let mut node = TestNode::start(keys);
+    create_at(&mut node, TOPIC, 1, &[1]);
+    create_at(&mut node, OFFSETS, 1, &[1]);
+    assert_eq!(commit(&mut node).0, 0);
+    node.pass(119_000);
+    assert_eq!(committed(&mut node), 9);
+    node.pass(12_000);
+    assert_eq!(committed(&mut node), -1);
 }
 
 #[test]
@@ -331,20 +331,20 @@ fn coordinators_wait_for_other_replicas_as_long_as_is_set() {
 offsets.commit.timeout.ms=1500
 request.timeout.ms=2500
 ";
-    let mut lone = Lone::start(&format!("{TIMEOUT}{keys}"));
-    register_other(&mut lone, true);
-    create_at(&mut lone, TOPIC, 1, &[1]);
+    let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
+    register_other(&mut node, true);
+    create_at(&mut node, TOPIC, 1, &[1]);
     for topic in [OFFSETS, TRANSACTIONS] {
-        create_at(&mut lone, topic, 1, &[1, OTHER]);
+        create_at(&mut node, topic, 1, &[1, OTHER]);
     }
     let given_up = ErrorCode::CoordinatorNotAvailable.code();
-    assert_eq!(commit(&mut lone), (given_up, 1500));
+    assert_eq!(commit(&mut node), (given_up, 1500));
     let request = InitProducerIdRequest {
         transactional_id: Some("x".into()),
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let (response, elapsed_ms) = timed(&mut lone, 4, &request);
+    let (response, elapsed_ms) = timed(&mut node, 4, &request);
     assert_eq!((response.error_code, elapsed_ms), (given_up, 2500));
 }
 
@@ -355,14 +355,14 @@ fn a_producer_waits_for_the_end_of_its_last_transaction_as_long_as_is_set() {
 add.partitions.to.txn.retry.backoff.ms=300
 add.partitions.to.txn.retry.backoff.max.ms=700
 ";
-    let mut lone = Lone::start(&format!("{TIMEOUT}{keys}"));
-    register_other(&mut lone, true);
-    create_at(&mut lone, TOPIC, 1, &[1]);
-    create_at(&mut lone, "there", 1, &[OTHER]);
-    create_at(&mut lone, TRANSACTIONS, 1, &[1]);
-    let on = lone.connect();
+    let mut node = TestNode::start(&format!("{TIMEOUT}{keys}"));
+    register_other(&mut node, true);
+    create_at(&mut node, TOPIC, 1, &[1]);
+    create_at(&mut node, "there", 1, &[OTHER]);
+    create_at(&mut node, TRANSACTIONS, 1, &[1]);
+    let on = node.connect();
     let name = Str::from("x");
-    let (id, epoch) = init(&mut lone, on, Some(name.clone()));
+    let (id, epoch) = init(&mut node, on, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: name.clone(),
         v3_and_below_producer_id: id,
@@ -373,23 +373,23 @@ add.partitions.to.txn.retry.backoff.max.ms=700
         }],
         ..Default::default()
     };
-    lone.request(on, 3, &request);
+    node.request(on, 3, &request);
     let request = EndTxnRequest {
         transactional_id: name.clone(),
         producer_id: id,
         producer_epoch: epoch,
         committed: true,
     };
-    let ended = lone.request(on, 5, &request);
+    let ended = node.request(on, 5, &request);
     assert_eq!(ended.error_code, 0);
     let next = (ended.producer_id, ended.producer_epoch);
-    let (response, elapsed_ms) = timed(&mut lone, 12, &first_batch(Some(name), next, b"value"));
+    let (response, elapsed_ms) = timed(&mut node, 12, &first_batch(Some(name), next, b"value"));
     assert_ne!(response.responses[0].partition_responses[0].error_code, 0);
     assert_eq!(elapsed_ms, 900, "the third try is the first one after 700 ms");
 }
 
 /// A partition's log end offset.
-fn end_of(lone: &mut Lone, topic: &'static str) -> i64 {
+fn end_of(node: &mut TestNode, topic: &'static str) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
         topics: vec![list_offsets_request::ListOffsetsTopic {
@@ -401,17 +401,17 @@ fn end_of(lone: &mut Lone, topic: &'static str) -> i64 {
         }],
         ..Default::default()
     };
-    timed(lone, 5, &request).0.topics[0].partitions[0].offset
+    timed(node, 5, &request).0.topics[0].partitions[0].offset
 }
 
 /// Each resolution of a regular expression writes a record.
 #[test]
 fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
-    let mut lone = Lone::start("group.consumer.regex.refresh.interval.ms=20000\n");
-    create_at(&mut lone, TOPIC, 1, &[1]);
-    create_at(&mut lone, OFFSETS, 1, &[1]);
+    let mut node = TestNode::start("group.consumer.regex.refresh.interval.ms=20000\n");
+    create_at(&mut node, TOPIC, 1, &[1]);
+    create_at(&mut node, OFFSETS, 1, &[1]);
     let mut epoch = 0;
-    let mut beat = |lone: &mut Lone| {
+    let mut beat = |node: &mut TestNode| {
         let joins = epoch == 0;
         let request = ConsumerGroupHeartbeatRequest {
             group_id: "g".into(),
@@ -422,18 +422,18 @@ fn topics_are_looked_at_for_a_regular_expression_as_often_as_is_set() {
             topic_partitions: joins.then(Vec::new),
             ..Default::default()
         };
-        let response = timed(lone, 1, &request).0;
+        let response = timed(node, 1, &request).0;
         assert_eq!(response.error_code, 0, "{response:?}");
         epoch = response.member_epoch;
-        lone.pass(1000);
-        end_of(lone, OFFSETS)
+        node.pass(1000);
+        end_of(node, OFFSETS)
     };
-    (0..5).for_each(|_| _ = beat(&mut lone));
-    let settled = beat(&mut lone);
-    lone.pass(12_000);
-    assert_eq!(beat(&mut lone), settled, "after 18 s");
-    lone.pass(3000);
-    assert_eq!(beat(&mut lone), settled + 1, "after 22 s");
+    (0..5).for_each(|_| _ = beat(&mut node));
+    let settled = beat(&mut node);
+    node.pass(12_000);
+    assert_eq!(beat(&mut node), settled, "after 18 s");
+    node.pass(3000);
+    assert_eq!(beat(&mut node), settled + 1, "after 22 s");
 }
 
 /// The rate is averaged over the retained windows, so an oversized fetch counts until its window expires.
@@ -443,24 +443,24 @@ fn throttled_copies_are_counted_in_windows_as_they_are_set() {
 replication.quota.window.num=2
 replication.quota.window.size.seconds=2
 ";
-    let mut lone = Lone::start(keys);
-    register_other(&mut lone, false);
-    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
-    let on = lone.connect();
+    let mut node = TestNode::start(keys);
+    register_other(&mut node, false);
+    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    let on = node.connect();
     let replicas = "leader.replication.throttled.replicas";
-    set(&mut lone, on, 2, TOPIC, replicas, "*".into());
+    set(&mut node, on, 2, TOPIC, replicas, "*".into());
     set(
-        &mut lone,
+        &mut node,
         on,
         4,
         "1",
         "leader.replication.throttled.rate",
         "1000".into(),
     );
-    let producer = init(&mut lone, on, None);
-    let produced = lone.request(on, 9, &first_batch(None, producer, &[0; 5000]));
+    let producer = init(&mut node, on, None);
+    let produced = node.request(on, 9, &first_batch(None, producer, &[0; 5000]));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
-    let copied = |lone: &mut Lone| {
+    let copied = |node: &mut TestNode| {
         let request = FetchRequest {
             replica_id: OTHER,
             topics: vec![fetch_request::FetchTopic {
@@ -473,42 +473,42 @@ replication.quota.window.size.seconds=2
             }],
             ..Default::default()
         };
-        let response = timed(lone, 11, &request).0;
+        let response = timed(node, 11, &request).0;
         match &response.responses[0].partitions[0].records {
             Some(Records::Bytes(bytes)) => bytes.len(),
             _ => 0,
         }
     };
-    assert!(copied(&mut lone) > 5000);
-    lone.pass(3900);
+    assert!(copied(&mut node) > 5000);
+    node.pass(3900);
     assert_eq!(
-        copied(&mut lone),
+        copied(&mut node),
         0,
         "two windows of two seconds are not over"
     );
-    lone.pass(200);
-    assert!(copied(&mut lone) > 5000);
+    node.pass(200);
+    assert!(copied(&mut node) > 5000);
 }
 
 #[test]
 fn logs_are_flushed_by_the_scheduler_where_it_is_set() {
     for (key, flushed) in [("", 0), ("log.flush.scheduler.interval.ms=2000\n", 1)] {
-        let mut lone = Lone::start(key);
-        create_at(&mut lone, TOPIC, 1, &[1]);
-        let on = lone.connect();
-        let producer = init(&mut lone, on, None);
-        lone.request(on, 9, &first_batch(None, producer, b"value"));
-        let recovery_point = |lone: &Lone| {
-            let open = lone.parts.broker.partitions.all_open();
+        let mut node = TestNode::start(key);
+        create_at(&mut node, TOPIC, 1, &[1]);
+        let on = node.connect();
+        let producer = init(&mut node, on, None);
+        node.request(on, 9, &first_batch(None, producer, b"value"));
+        let recovery_point = |node: &TestNode| {
+            let open = node.parts.broker.partitions.all_open();
             let (_, hosted) = open
                 .iter()
                 .find(|(_, hosted)| &*hosted.partition.name.topic == TOPIC)
                 .unwrap();
             hosted.partition.reader().recovery_point().0
         };
-        assert_eq!(recovery_point(&lone), 0);
-        lone.pass(4100);
-        assert_eq!(recovery_point(&lone), flushed, "{key}");
+        assert_eq!(recovery_point(&node), 0);
+        node.pass(4100);
+        assert_eq!(recovery_point(&node), flushed, "{key}");
     }
 }
 
@@ -519,21 +519,21 @@ fn the_metadata_log_rolls_by_the_configured_size_and_age() {
 metadata.log.segment.bytes=8388608
 metadata.log.segment.ms=60000
 ";
-    let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), keys);
+    let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), keys);
     let segments = || {
         let dir = Path::new(DATA).join("__cluster_metadata-0");
         let files = disk.list(&dir).unwrap().into_iter();
         files.filter(|file| file.name.ends_with(".log")).count()
     };
-    let on = lone.connect();
-    let write = |lone: &mut Lone, i: usize| {
+    let on = node.connect();
+    let write = |node: &mut TestNode, i: usize| {
         let value = ["a", "b"][i % 2].repeat(30_000);
-        set(lone, on, 16, "s", "metrics", value);
+        set(node, on, 16, "s", "metrics", value);
     };
-    (0..300).for_each(|i| write(&mut lone, i));
+    (0..300).for_each(|i| write(&mut node, i));
     assert_eq!(segments(), 2, "9 MB");
-    lone.pass(60_000);
-    write(&mut lone, 300);
+    node.pass(60_000);
+    write(&mut node, 300);
     assert_eq!(segments(), 3, "a minute");
 }
 
@@ -541,8 +541,8 @@ metadata.log.segment.ms=60000
 fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
     let disk = SimDisk::new(1);
     let key = "metadata.log.max.record.bytes.between.snapshots=20000\n";
-    let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), key);
-    create_at(&mut lone, TOPIC, 1, &[1]);
+    let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), key);
+    create_at(&mut node, TOPIC, 1, &[1]);
     let snapshots = || {
         let dir = Path::new(DATA).join("__cluster_metadata-0");
         let names = disk.list(&dir).unwrap().into_iter().map(|file| file.name);
@@ -551,17 +551,17 @@ fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
         names
     };
     assert_eq!(snapshots().len(), 1, "that of the format");
-    let on = lone.connect();
-    set(&mut lone, on, 16, "s", "metrics", "a".repeat(30_000));
-    lone.pass(1000);
+    let on = node.connect();
+    set(&mut node, on, 16, "s", "metrics", "a".repeat(30_000));
+    node.pass(1000);
     let taken = snapshots();
     assert_eq!(taken.len(), 2, "{taken:?}");
     assert!(taken[1].ends_with(".checkpoint"), "{taken:?}");
-    drop(lone);
+    drop(node);
 
     let disk = Arc::new(disk.fork(1));
-    let mut lone = Lone::on(disk, Path::new(DATA), "");
-    assert_eq!(end_of(&mut lone, TOPIC), 0, "the topic is in the snapshot");
+    let mut node = TestNode::on(disk, Path::new(DATA), "");
+    assert_eq!(end_of(&mut node, TOPIC), 0, "the topic is in the snapshot");
 }
 
 /// Runs the work sequentially, and records the requested parallelism.
@@ -577,12 +577,12 @@ impl Workers for Team {
 
 #[test]
 fn as_many_logs_are_closed_at_once_as_there_are_threads() {
-    let mut lone = Lone::start("num.recovery.threads.per.data.dir=3\n");
-    create_at(&mut lone, TOPIC, 5, &[1]);
+    let mut node = TestNode::start("num.recovery.threads.per.data.dir=3\n");
+    create_at(&mut node, TOPIC, 5, &[1]);
     let team = Arc::new(Team::default());
-    let partitions = &lone.parts.broker.partitions;
+    let partitions = &node.parts.broker.partitions;
     partitions.work_by(team.clone());
-    partitions.close(lone.now);
+    partitions.close(node.now);
     assert_eq!(team.0.load(Ordering::Relaxed), 3);
 }
 
@@ -590,18 +590,18 @@ fn as_many_logs_are_closed_at_once_as_there_are_threads() {
 fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
     const COMMITS: u64 = 20;
     let disk = SimDisk::new(1);
-    let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), "");
-    create_at(&mut lone, TOPIC, 1, &[1]);
-    create_at(&mut lone, OFFSETS, 1, &[1]);
+    let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), "");
+    create_at(&mut node, TOPIC, 1, &[1]);
+    create_at(&mut node, OFFSETS, 1, &[1]);
     for _ in 0..COMMITS {
-        assert_eq!(commit(&mut lone).0, 0);
+        assert_eq!(commit(&mut node).0, 0);
     }
-    drop(lone);
+    drop(node);
     let [single, together] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
         let key = format!("offsets.load.buffer.size={bytes}\n");
-        let mut lone = Lone::on(Arc::new(disk.clone()), Path::new(DATA), &key);
-        assert_eq!(committed(&mut lone), 9);
+        let mut node = TestNode::on(Arc::new(disk.clone()), Path::new(DATA), &key);
+        assert_eq!(committed(&mut node), 9);
         disk.calls(Op::Read)
     });
     assert!(
@@ -612,8 +612,8 @@ fn offsets_are_loaded_in_pieces_of_the_size_that_is_set() {
 
 #[test]
 fn get_telemetry_subscriptions_returns_telemetry_max_bytes() {
-    let mut lone = Lone::start("telemetry.max.bytes=700\n");
-    let on = lone.connect();
-    let response = lone.request(on, 0, &GetTelemetrySubscriptionsRequest::default());
+    let mut node = TestNode::start("telemetry.max.bytes=700\n");
+    let on = node.connect();
+    let response = node.request(on, 0, &GetTelemetrySubscriptionsRequest::default());
     assert_eq!((response.error_code, response.telemetry_max_bytes), (0, 700));
 }

@@ -4,14 +4,14 @@ use milena_base::ErrorCode;
 use milena_protocol::*;
 use milena_testkit::peak_memory;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const ELEMENTS: usize = 20_000;
 
 /// A node with topic `t`, and a group coordinator.
-fn start(partitions: i32) -> Lone {
-    let mut lone =
-        Lone::start("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n");
+fn start(partitions: i32) -> TestNode {
+    let mut node =
+        TestNode::start("offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n");
     let topic = create_topics_request::CreatableTopic {
         name: "t".into(),
         num_partitions: partitions,
@@ -22,19 +22,19 @@ fn start(partitions: i32) -> Lone {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(send(&mut lone, 7, &create).topics[0].error_code, 0);
+    assert_eq!(send(&mut node, 7, &create).topics[0].error_code, 0);
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["g".into()],
         ..Default::default()
     };
-    send(&mut lone, 6, &find);
-    lone.pass(1000);
-    lone
+    send(&mut node, 6, &find);
+    node.pass(1000);
+    node
 }
 
-fn send<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
-    let on = lone.connect();
-    lone.request(on, version, request)
+fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Response {
+    let on = node.connect();
+    node.request(on, version, request)
 }
 
 fn unknown_names() -> impl Iterator<Item = Str> {
@@ -44,7 +44,7 @@ fn unknown_names() -> impl Iterator<Item = Str> {
 #[test]
 fn metadata_describes_a_repeated_topic_only_once() {
     const REPEATS: usize = 1000;
-    let mut lone = start(20);
+    let mut node = start(20);
     let topic = metadata_request::MetadataRequestTopic {
         name: Some("t".into()),
         ..Default::default()
@@ -53,7 +53,7 @@ fn metadata_describes_a_repeated_topic_only_once() {
         topics: Some(vec![topic; REPEATS]),
         ..Default::default()
     };
-    let peak = peak_memory(|| assert_eq!(send(&mut lone, 12, &request).topics.len(), 1));
+    let peak = peak_memory(|| assert_eq!(send(&mut node, 12, &request).topics.len(), 1));
     assert!(
         peak.allocations < REPEATS as u64,
         "{} allocations",
@@ -63,7 +63,7 @@ fn metadata_describes_a_repeated_topic_only_once() {
 
 #[test]
 fn offset_commit_joins_the_results_of_a_repeated_topic() {
-    let mut lone = start(1);
+    let mut node = start(1);
     let names = unknown_names().chain(std::iter::repeat_n("t".into(), ELEMENTS));
     let topics = names.map(|name| offset_commit_request::OffsetCommitRequestTopic {
         name,
@@ -75,7 +75,7 @@ fn offset_commit_joins_the_results_of_a_repeated_topic() {
         topics: topics.collect(),
         ..Default::default()
     };
-    let topics = send(&mut lone, 8, &request).topics;
+    let topics = send(&mut node, 8, &request).topics;
     let (known, unknown) = topics.split_last().unwrap();
     assert_eq!((&*known.name, known.partitions.len()), ("t", ELEMENTS));
     assert!(
@@ -88,7 +88,7 @@ fn offset_commit_joins_the_results_of_a_repeated_topic() {
 
 #[test]
 fn write_txn_markers_returns_each_topic_once() {
-    let mut lone = start(1);
+    let mut node = start(1);
     let topics = unknown_names().map(|name| write_txn_markers_request::WritableTxnMarkerTopic {
         name,
         partition_indexes: vec![0, 1],
@@ -97,7 +97,7 @@ fn write_txn_markers_returns_each_topic_once() {
         topics: topics.collect(),
         ..Default::default()
     }];
-    let response = send(&mut lone, 1, &WriteTxnMarkersRequest { markers });
+    let response = send(&mut node, 1, &WriteTxnMarkersRequest { markers });
     let topics = &response.markers[0].topics;
     assert!(
         topics
@@ -110,7 +110,7 @@ fn write_txn_markers_returns_each_topic_once() {
 
 #[test]
 fn a_repeated_milena_key_is_rejected() {
-    let mut lone = start(1);
+    let mut node = start(1);
     let config = incremental_alter_configs_request::AlterableConfig {
         name: "retention.on.full".into(),
         value: Some("true".into()),
@@ -124,7 +124,7 @@ fn a_repeated_milena_key_is_rejected() {
         }],
         ..Default::default()
     };
-    let responses = send(&mut lone, 1, &request).responses;
+    let responses = send(&mut node, 1, &request).responses;
     let codes: Vec<i16> = responses
         .iter()
         .map(|response| response.error_code)

@@ -8,16 +8,16 @@ use milena_protocol::{ApiKey, FetchRequest, FetchResponse, Records};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
 use crate::keys::{OTHER, TIMEOUT, create_at, fetched, read, register_other, sent, set, timed};
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
 const VERSION: i16 = 11;
 const WAIT_MS: i32 = 5000;
 
-fn with_other() -> Lone {
-    let mut lone = Lone::start(&format!("{TIMEOUT}num.replica.fetchers=1"));
-    register_other(&mut lone, true);
-    lone
+fn with_other() -> TestNode {
+    let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=1"));
+    register_other(&mut node, true);
+    node
 }
 
 /// A fetch of the empty partition 0. A consumer has the replica id -1.
@@ -37,27 +37,27 @@ fn long_poll(replica_id: i32) -> FetchRequest {
 
 #[test]
 fn a_new_leader_completes_the_parked_fetch_of_its_follower_only() {
-    let mut lone = with_other();
-    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
-    lone.pass(6000);
+    let mut node = with_other();
+    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
+    node.pass(6000);
     let parked = [OTHER, -1].map(|replica_id| {
-        let on = lone.connect();
-        (on, lone.send(on, VERSION, &long_poll(replica_id)))
+        let on = node.connect();
+        (on, node.send(on, VERSION, &long_poll(replica_id)))
     });
     let completed =
-        |lone: &mut Lone| parked.map(|(on, sequence)| lone.response_bytes(on, sequence).is_some());
-    create_at(&mut lone, "unreplicated", 1, &[1]);
-    assert_eq!(completed(&mut lone), [false, false]);
-    create_at(&mut lone, "replicated", 1, &[1, OTHER]);
-    assert_eq!(completed(&mut lone), [true, false]);
+        |node: &mut TestNode| parked.map(|(on, sequence)| node.response_bytes(on, sequence).is_some());
+    create_at(&mut node, "unreplicated", 1, &[1]);
+    assert_eq!(completed(&mut node), [false, false]);
+    create_at(&mut node, "replicated", 1, &[1, OTHER]);
+    assert_eq!(completed(&mut node), [true, false]);
 }
 
 #[test]
 fn the_long_polls_of_a_follower_double_after_a_leader_change() {
-    let mut lone = with_other();
-    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    let mut node = with_other();
+    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
     let request = long_poll(OTHER);
-    let waits = [(); 8].map(|()| timed(&mut lone, VERSION, &request).1);
+    let waits = [(); 8].map(|()| timed(&mut node, VERSION, &request).1);
     assert!(waits[0] < 1000, "{waits:?}");
     for pair in waits.windows(2) {
         assert_eq!(pair[1], (2 * pair[0]).min(WAIT_MS as u128), "{waits:?}");
@@ -66,11 +66,11 @@ fn the_long_polls_of_a_follower_double_after_a_leader_change() {
 
 #[test]
 fn a_follower_that_joins_the_isr_is_not_left_in_a_long_poll() {
-    let mut lone = with_other();
-    create_at(&mut lone, TOPIC, 1, &[1, OTHER]);
+    let mut node = with_other();
+    create_at(&mut node, TOPIC, 1, &[1, OTHER]);
     // The follower does not fetch, so it leaves the ISR.
-    lone.pass(50_000);
-    let (response, elapsed_ms) = timed(&mut lone, VERSION, &long_poll(OTHER));
+    node.pass(50_000);
+    let (response, elapsed_ms) = timed(&mut node, VERSION, &long_poll(OTHER));
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
     assert_eq!(elapsed_ms, 0);
 }
@@ -105,11 +105,11 @@ fn is_not_elected_yet(call: &PeerCall) -> Result<RawResponse, CallError> {
 
 #[test]
 fn the_backoff_doubles_while_a_leader_has_not_applied_its_election() {
-    let mut lone = with_other();
-    lone.peers = is_not_elected_yet;
-    create_at(&mut lone, TOPIC, 1, &[OTHER, 1]);
-    lone.pass(3400);
-    let fetches = sent(&lone, ApiKey::Fetch);
+    let mut node = with_other();
+    node.peers = is_not_elected_yet;
+    create_at(&mut node, TOPIC, 1, &[OTHER, 1]);
+    node.pass(3400);
+    let fetches = sent(&node, ApiKey::Fetch);
     let gaps: Vec<u64> = fetches.windows(2).map(|two| two[1].0 - two[0].0).collect();
     assert_eq!(gaps, [1, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1000, 1000]);
 }
@@ -132,16 +132,16 @@ fn has_a_large_record(call: &PeerCall) -> Result<RawResponse, CallError> {
 /// Partition 0 exceeds the rate. Partition 1 has had no response from its leader, as after a leader change.
 #[test]
 fn an_in_sync_follower_is_not_throttled_before_its_first_response() {
-    let mut lone = with_other();
-    create_at(&mut lone, TOPIC, 2, &[OTHER, 1]);
-    let on = lone.connect();
+    let mut node = with_other();
+    create_at(&mut node, TOPIC, 2, &[OTHER, 1]);
+    let on = node.connect();
     let replicas = "follower.replication.throttled.replicas";
-    set(&mut lone, on, 2, TOPIC, replicas, "*".into());
+    set(&mut node, on, 2, TOPIC, replicas, "*".into());
     let rate = "follower.replication.throttled.rate";
-    set(&mut lone, on, 4, "1", rate, "10".into());
-    lone.peers = has_a_large_record;
-    lone.pass(3000);
-    let fetches = sent(&lone, ApiKey::Fetch);
+    set(&mut node, on, 4, "1", rate, "10".into());
+    node.peers = has_a_large_record;
+    node.pass(3000);
+    let fetches = sent(&node, ApiKey::Fetch);
     let last: FetchRequest = read(fetches.last().unwrap().2);
     assert!(last.topics[0].partitions.iter().any(|p| p.partition == 1));
 }

@@ -7,7 +7,7 @@ mod full_disk;
 mod keys;
 mod large_requests;
 mod leader_changes;
-mod lone;
+mod test_node;
 mod memory;
 mod metrics;
 mod pace;

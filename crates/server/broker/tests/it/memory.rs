@@ -26,7 +26,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::kept_memory;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::quotas::set_quota;
 
 /// Everything expires within minutes.
@@ -56,7 +56,7 @@ const EXPIRY_MS: u64 = 30 * 60_000;
 const FOR_EVER: i32 = i32::MAX;
 
 /// A one-time client, identified by its number.
-type Visit = fn(&mut Lone, ConnectionId, u64);
+type Visit = fn(&mut TestNode, ConnectionId, u64);
 
 const VISITS: &[(&str, Visit)] = &[
     ("fetches partitions that are not there", fetch_unknown),
@@ -78,29 +78,29 @@ const VISITS: &[(&str, Visit)] = &[
 
 #[test]
 fn client_state_is_freed_when_it_expires() {
-    let mut lone = Lone::start(SOON);
-    let on = lone.connect();
-    create(&mut lone, on, TOPIC);
-    make_coordinators(&mut lone, on);
+    let mut node = TestNode::start(SOON);
+    let on = node.connect();
+    create(&mut node, on, TOPIC);
+    make_coordinators(&mut node, on);
     for key in ["producer_byte_rate", "consumer_byte_rate"] {
-        set_quota(&mut lone, &[("client-id", None)], key, Some(1e9));
+        set_quota(&mut node, &[("client-id", None)], key, Some(1e9));
     }
     // The first visits create permanent state, such as topics and map capacity.
     let mut number = 0;
-    let mut round = |lone: &mut Lone, visit: Visit| {
+    let mut round = |node: &mut TestNode, visit: Visit| {
         for _ in 0..EACH {
             number += 1;
-            let on = lone.connect();
-            visit(lone, on, number);
-            lone.hang_up(on);
+            let on = node.connect();
+            visit(node, on, number);
+            node.hang_up(on);
         }
-        lone.pass(EXPIRY_MS);
-        lone.forget();
+        node.pass(EXPIRY_MS);
+        node.forget();
     };
     let mut wrong = Vec::new();
     for (what, visit) in VISITS {
-        round(&mut lone, *visit);
-        let mut kept = || kept_memory(|| round(&mut lone, *visit)) / EACH as i64;
+        round(&mut node, *visit);
+        let mut kept = || kept_memory(|| round(&mut node, *visit)) / EACH as i64;
         // A shared buffer may grow once, but a leak shows in every round.
         let kept = match kept() {
             few @ ..=KEPT_BYTES_MAX => few,
@@ -115,20 +115,20 @@ fn client_state_is_freed_when_it_expires() {
 }
 
 /// Creates the coordinators' internal topics by sending FindCoordinator requests.
-pub fn make_coordinators(lone: &mut Lone, on: ConnectionId) {
+pub fn make_coordinators(node: &mut TestNode, on: ConnectionId) {
     for key_type in [0, 1] {
         let request = FindCoordinatorRequest {
             key_type,
             coordinator_keys: vec!["first".into()],
             ..Default::default()
         };
-        lone.request(on, 4, &request);
-        lone.pass(5000);
-        assert_eq!(lone.request(on, 4, &request).coordinators[0].error_code, 0);
+        node.request(on, 4, &request);
+        node.pass(5000);
+        assert_eq!(node.request(on, 4, &request).coordinators[0].error_code, 0);
     }
 }
 
-pub fn create(lone: &mut Lone, on: ConnectionId, name: &str) {
+pub fn create(node: &mut TestNode, on: ConnectionId, name: &str) {
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
             name: Str::copy(name),
@@ -138,7 +138,7 @@ pub fn create(lone: &mut Lone, on: ConnectionId, name: &str) {
         }],
         ..Default::default()
     };
-    let response = lone.request(on, 7, &request);
+    let response = node.request(on, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
 }
 
@@ -159,26 +159,26 @@ fn fetch(partitions: impl Iterator<Item = i32>) -> FetchRequest {
     }
 }
 
-fn fetch_unknown(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn fetch_unknown(node: &mut TestNode, on: ConnectionId, number: u64) {
     let first = number as i32 * 10 + 1;
-    let response = lone.request(on, 11, &fetch(first..first + 10));
+    let response = node.request(on, 11, &fetch(first..first + 10));
     assert_eq!(response.responses[0].partitions[0].error_code, 3);
 }
 
-fn fetch_known(lone: &mut Lone, on: ConnectionId, _: u64) {
-    lone.request(on, 11, &fetch(0..1));
+fn fetch_known(node: &mut TestNode, on: ConnectionId, _: u64) {
+    node.request(on, 11, &fetch(0..1));
 }
 
-fn fetch_for_ever(lone: &mut Lone, on: ConnectionId, _: u64) {
+fn fetch_for_ever(node: &mut TestNode, on: ConnectionId, _: u64) {
     let request = FetchRequest {
         max_wait_ms: FOR_EVER,
         min_bytes: FOR_EVER,
         ..fetch(0..1)
     };
-    lone.send(on, 11, &request);
+    node.send(on, 11, &request);
 }
 
-fn join(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn join(node: &mut TestNode, on: ConnectionId, number: u64) {
     let request = JoinGroupRequest {
         group_id: format!("classic-{number}").into(),
         session_timeout_ms: 10_000,
@@ -190,25 +190,25 @@ fn join(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = lone.request(on, 5, &request);
+    let response = node.request(on, 5, &request);
     let again = JoinGroupRequest {
         member_id: response.member_id,
         ..request
     };
-    assert_eq!(lone.request(on, 5, &again).error_code, 0);
+    assert_eq!(node.request(on, 5, &again).error_code, 0);
 }
 
-fn heartbeat(lone: &mut Lone, on: ConnectionId, number: u64) {
-    let joined = beat(lone, on, number, 0);
+fn heartbeat(node: &mut TestNode, on: ConnectionId, number: u64) {
+    let joined = beat(node, on, number, 0);
     assert_eq!(joined, 0);
 }
 
-fn heartbeat_twice(lone: &mut Lone, on: ConnectionId, number: u64) {
-    assert_eq!(beat(lone, on, number, 0), 0);
-    assert_eq!(beat(lone, on, number, -1), 0);
+fn heartbeat_twice(node: &mut TestNode, on: ConnectionId, number: u64) {
+    assert_eq!(beat(node, on, number, 0), 0);
+    assert_eq!(beat(node, on, number, -1), 0);
 }
 
-fn beat(lone: &mut Lone, on: ConnectionId, number: u64, member_epoch: i32) -> i16 {
+fn beat(node: &mut TestNode, on: ConnectionId, number: u64, member_epoch: i32) -> i16 {
     let joins = member_epoch == 0;
     let request = ConsumerGroupHeartbeatRequest {
         group_id: format!("consumer-{number}").into(),
@@ -219,10 +219,10 @@ fn beat(lone: &mut Lone, on: ConnectionId, number: u64, member_epoch: i32) -> i1
         topic_partitions: joins.then(Vec::new),
         ..Default::default()
     };
-    lone.request(on, 0, &request).error_code
+    node.request(on, 0, &request).error_code
 }
 
-fn commit(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn commit(node: &mut TestNode, on: ConnectionId, number: u64) {
     let request = OffsetCommitRequest {
         group_id: format!("loose-{number}").into(),
         generation_id_or_member_epoch: -1,
@@ -233,26 +233,26 @@ fn commit(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = lone.request(on, 8, &request);
+    let response = node.request(on, 8, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// A producer's id and epoch.
 pub type Producer = (i64, i16);
 
-pub fn init(lone: &mut Lone, on: ConnectionId, id: Option<Str>) -> Producer {
+pub fn init(node: &mut TestNode, on: ConnectionId, id: Option<Str>) -> Producer {
     let request = InitProducerIdRequest {
         transactional_id: id,
         transaction_timeout_ms: 10_000,
         ..Default::default()
     };
-    let response = lone.request(on, 4, &request);
+    let response = node.request(on, 4, &request);
     assert_eq!(response.error_code, 0);
     (response.producer_id, response.producer_epoch)
 }
 
-fn produce(lone: &mut Lone, on: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
-    let response = lone.request(on, 9, &first_batch(name, producer, b"value"));
+fn produce(node: &mut TestNode, on: ConnectionId, name: Option<Str>, producer: Producer) -> i16 {
+    let response = node.request(on, 9, &first_batch(name, producer, b"value"));
     response.responses[0].partition_responses[0].error_code
 }
 
@@ -281,13 +281,13 @@ pub fn first_batch(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> Pr
     }
 }
 
-fn begin(lone: &mut Lone, on: ConnectionId, number: u64) {
-    begin_transaction(lone, on, number);
+fn begin(node: &mut TestNode, on: ConnectionId, number: u64) {
+    begin_transaction(node, on, number);
 }
 
-pub fn begin_transaction(lone: &mut Lone, on: ConnectionId, number: u64) -> (Str, Producer) {
+pub fn begin_transaction(node: &mut TestNode, on: ConnectionId, number: u64) -> (Str, Producer) {
     let name = Str::from(format!("transactional-{number}"));
-    let producer = init(lone, on, Some(name.clone()));
+    let producer = init(node, on, Some(name.clone()));
     let request = AddPartitionsToTxnRequest {
         v3_and_below_transactional_id: name.clone(),
         v3_and_below_producer_id: producer.0,
@@ -298,28 +298,28 @@ pub fn begin_transaction(lone: &mut Lone, on: ConnectionId, number: u64) -> (Str
         }],
         ..Default::default()
     };
-    lone.request(on, 3, &request);
-    assert_eq!(produce(lone, on, Some(name.clone()), producer), 0);
+    node.request(on, 3, &request);
+    assert_eq!(produce(node, on, Some(name.clone()), producer), 0);
     (name, producer)
 }
 
-fn transact(lone: &mut Lone, on: ConnectionId, number: u64) {
-    let (transactional_id, producer) = begin_transaction(lone, on, number);
+fn transact(node: &mut TestNode, on: ConnectionId, number: u64) {
+    let (transactional_id, producer) = begin_transaction(node, on, number);
     let request = EndTxnRequest {
         transactional_id,
         producer_id: producer.0,
         producer_epoch: producer.1,
         committed: true,
     };
-    assert_eq!(lone.request(on, 3, &request).error_code, 0);
+    assert_eq!(node.request(on, 3, &request).error_code, 0);
 }
 
-fn produce_refused(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn produce_refused(node: &mut TestNode, on: ConnectionId, number: u64) {
     let producer = (1_000_000_000 + number as i64, 0);
-    assert_ne!(produce(lone, on, Some("nobody".into()), producer), 0);
+    assert_ne!(produce(node, on, Some("nobody".into()), producer), 0);
 }
 
-fn commit_refused(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn commit_refused(node: &mut TestNode, on: ConnectionId, number: u64) {
     let request = TxnOffsetCommitRequest {
         transactional_id: "nobody".into(),
         group_id: format!("nobody-{number}").into(),
@@ -331,23 +331,23 @@ fn commit_refused(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    let response = lone.request(on, 3, &request);
+    let response = node.request(on, 3, &request);
     assert_ne!(response.topics[0].partitions[0].error_code, 0);
 }
 
-pub fn produce_idempotent(lone: &mut Lone, on: ConnectionId, _: u64) {
-    let producer = init(lone, on, None);
-    assert_eq!(produce(lone, on, None, producer), 0);
+pub fn produce_idempotent(node: &mut TestNode, on: ConnectionId, _: u64) {
+    let producer = init(node, on, None);
+    assert_eq!(produce(node, on, None, producer), 0);
 }
 
-fn count(lone: &mut Lone, on: ConnectionId, number: u64) {
-    let before = std::mem::replace(&mut lone.client_id, format!("client-{number}").into());
-    assert_eq!(produce(lone, on, None, (-1, -1)), 0);
-    lone.request(on, 11, &fetch(0..1));
-    lone.client_id = before;
+fn count(node: &mut TestNode, on: ConnectionId, number: u64) {
+    let before = std::mem::replace(&mut node.client_id, format!("client-{number}").into());
+    assert_eq!(produce(node, on, None, (-1, -1)), 0);
+    node.request(on, 11, &fetch(0..1));
+    node.client_id = before;
 }
 
-fn metadata(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn metadata(node: &mut TestNode, on: ConnectionId, number: u64) {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
             name: Some(format!("unknown-{number}").into()),
@@ -356,12 +356,12 @@ fn metadata(lone: &mut Lone, on: ConnectionId, number: u64) {
         allow_auto_topic_creation: false,
         ..Default::default()
     };
-    lone.request(on, 9, &request);
+    node.request(on, 9, &request);
 }
 
-fn topic(lone: &mut Lone, on: ConnectionId, number: u64) {
+fn topic(node: &mut TestNode, on: ConnectionId, number: u64) {
     let name = format!("short-lived-{number}");
-    create(lone, on, &name);
+    create(node, on, &name);
     let request = DeleteTopicsRequest {
         topics: vec![DeleteTopicState {
             name: Some(name.into()),
@@ -369,5 +369,5 @@ fn topic(lone: &mut Lone, on: ConnectionId, number: u64) {
         }],
         ..Default::default()
     };
-    assert_eq!(lone.request(on, 6, &request).responses[0].error_code, 0);
+    assert_eq!(node.request(on, 6, &request).responses[0].error_code, 0);
 }

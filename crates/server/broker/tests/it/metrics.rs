@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_broker::{Machine, metrics};
 use milena_metrics::{Family, Label, Sink};
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::memory::{TOPIC, create, produce_idempotent};
 
 /// A sink that collects all metrics and rejects what Prometheus would.
@@ -35,26 +35,26 @@ impl Sink for Page {
     }
 }
 
-fn page(lone: &Lone) -> Page {
+fn page(node: &TestNode) -> Page {
     let mut page = Page::default();
-    metrics::collect(&lone.parts.broker, lone.now, &mut page);
+    metrics::collect(&node.parts.broker, node.now, &mut page);
     page
 }
 
 #[test]
 fn each_name_is_exported_once_and_totals_never_decrease() {
-    let mut lone = Lone::start("offsets.topic.replication.factor=1\n");
-    let counts = &lone.parts.broker.view.counts;
+    let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
+    let counts = &node.parts.broker.view.counts;
     counts.machine.set(Machine {
         network_idle: Some(0.0),
         ..Machine::default()
     });
-    let client = lone.connect();
-    create(&mut lone, client, TOPIC);
-    lone.pass(1_000);
-    produce_idempotent(&mut lone, client, 0);
-    let messages = |lone: &Lone| {
-        let all = page(lone).series;
+    let client = node.connect();
+    create(&mut node, client, TOPIC);
+    node.pass(1_000);
+    produce_idempotent(&mut node, client, 0);
+    let messages = |node: &TestNode| {
+        let all = page(node).series;
         let name = "kafka_server_brokertopicmetrics_messagesin_total ";
         let seen = all.range(name.to_owned()..);
         let seen = seen.take_while(|(series, _)| series.starts_with(name));
@@ -62,6 +62,6 @@ fn each_name_is_exported_once_and_totals_never_decrease() {
             .collect::<Vec<_>>()
     };
     let of_topic = format!("[(\"topic\", Text({TOPIC:?}))]");
-    assert_eq!(messages(&lone), [(of_topic, 1.0), ("[]".into(), 1.0)]);
-    assert!(metrics::is_ready(&lone.parts.broker));
+    assert_eq!(messages(&node), [(of_topic, 1.0), ("[]".into(), 1.0)]);
+    assert!(metrics::is_ready(&node.parts.broker));
 }

@@ -3,17 +3,17 @@
 use milena_auth::Principal;
 use milena_protocol::Request;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::permission_table::{self, Node, On};
 
 const KAFKA: &str = include_str!("../../../../../dev/interop/rights.txt");
 
-impl Node for Lone {
+impl Node for TestNode {
     fn request_as<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
         self.principal = Some(Principal::user(user));
         self.listener = on as usize;
         let connection = self.connect();
-        let response = Lone::request(self, connection, version, request);
+        let response = TestNode::request(self, connection, version, request);
         self.hang_up(connection);
         response
     }
@@ -25,7 +25,7 @@ impl Node for Lone {
 
 #[test]
 fn each_api_checks_the_same_acls_as_kafka() {
-    let mut lone = Lone::start(
+    let mut node = TestNode::start(
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:root\noffsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n\
          transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
@@ -34,7 +34,7 @@ fn each_api_checks_the_same_acls_as_kafka() {
          share.coordinator.state.topic.num.partitions=1\ngroup.consumer.assignment.interval.ms=0\n\
          listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\ninter.broker.listener.name=PLAINTEXT\n",
     );
-    let ours = permission_table::of(&mut lone);
+    let ours = permission_table::of(&mut node);
     let sections = |table: &str| -> Vec<String> {
         let parts = table.split("\n== ").skip(1);
         parts.map(|part| part.trim().to_owned()).collect()

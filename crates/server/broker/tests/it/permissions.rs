@@ -13,7 +13,7 @@ use milena_base::ErrorCode::{
 use milena_broker::{Authorizer, ListenerKind, Operation, Resource, served_apis};
 use milena_protocol::*;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
 const BROKERS: usize = 0;
@@ -30,7 +30,7 @@ impl Authorizer for NobodyMay {
 
 /// Sends requests and checks their error codes.
 struct Check {
-    lone: Lone,
+    node: TestNode,
     tried: BTreeSet<ApiKey>,
 }
 
@@ -40,9 +40,9 @@ impl Check {
         // Earlier versions also get a response, although it may have no field for the code.
         for version in lowest..highest {
             if request.encode(&mut Writer::new(), version).is_ok() {
-                self.lone.listener = listener;
-                let on = self.lone.connect();
-                self.lone.request(on, version, &request);
+                self.node.listener = listener;
+                let on = self.node.connect();
+                self.node.request(on, version, &request);
             }
         }
         self.refuses_in(listener, highest, request, codes);
@@ -55,9 +55,9 @@ impl Check {
         request: Q,
         codes: &[ErrorCode],
     ) {
-        self.lone.listener = listener;
-        let on = self.lone.connect();
-        let response = self.lone.request(on, version, &request);
+        self.node.listener = listener;
+        let on = self.node.connect();
+        let response = self.node.request(on, version, &request);
         let mut found = BTreeSet::new();
         gather(&Json::of(&response, version).unwrap(), &mut found);
         let expected: BTreeSet<i64> = codes.iter().map(|code| code.code().into()).collect();
@@ -85,8 +85,8 @@ fn gather(json: &Json, codes: &mut BTreeSet<i64>) {
 }
 
 fn strict() -> Check {
-    let mut lone = Lone::start("offsets.topic.replication.factor=1\n");
-    let on = lone.connect();
+    let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
+    let on = node.connect();
     let topic = create_topics_request::CreatableTopic {
         name: TOPIC.into(),
         num_partitions: 1,
@@ -97,10 +97,10 @@ fn strict() -> Check {
         topics: vec![topic],
         ..Default::default()
     };
-    assert_eq!(lone.request(on, 7, &request).topics[0].error_code, 0);
-    lone.authorizer = Some(Arc::new(NobodyMay));
+    assert_eq!(node.request(on, 7, &request).topics[0].error_code, 0);
+    node.authorizer = Some(Arc::new(NobodyMay));
     Check {
-        lone,
+        node,
         tried: BTreeSet::new(),
     }
 }
@@ -239,9 +239,9 @@ fn topics(check: &mut Check) {
         });
         check.refuses_in(BROKERS, 5, request, &refused);
     }
-    let on = check.lone.connect();
+    let on = check.node.connect();
     let all = check
-        .lone
+        .node
         .request(on, 12, &request_with!(MetadataRequest { topics: None }));
     assert!(all.topics.is_empty(), "topic names are not disclosed");
     let topic = request_with!(create_topics_request::CreatableTopic {

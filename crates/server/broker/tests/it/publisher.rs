@@ -14,7 +14,7 @@ use milena_node_dirs::format::{FormatRequest, format};
 use milena_protocol::{MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use crate::keys::{create_at, set};
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::replica::{CLUSTER, at};
 use crate::start::NODE;
 
@@ -126,18 +126,18 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
 
 #[test]
 fn a_config_change_reconfigures_only_the_partitions_that_it_can_affect() {
-    let mut lone = Lone::start("");
+    let mut node = TestNode::start("");
     for name in ["a", "b"] {
-        create_at(&mut lone, name, 2, &[1]);
+        create_at(&mut node, name, 2, &[1]);
     }
-    let on = lone.connect();
+    let on = node.connect();
     let mut reconfigured = |kind, resource, key, value: &str| {
-        let all = lone.parts.broker.partitions.all_open();
+        let all = node.parts.broker.partitions.all_open();
         let before: Vec<_> = all
             .into_iter()
             .map(|(_, hosted)| (hosted.rules(), hosted))
             .collect();
-        set(&mut lone, on, kind, resource, key, value.to_owned());
+        set(&mut node, on, kind, resource, key, value.to_owned());
         let changed = before
             .iter()
             .filter(|(rules, hosted)| !Arc::ptr_eq(rules, &hosted.rules()));

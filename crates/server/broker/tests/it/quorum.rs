@@ -17,7 +17,7 @@ use milena_protocol::{
     fetch_snapshot_request, vote_request,
 };
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::replica::{at, request};
 
 /// A lone controller that has just been elected, at 0 ms.
@@ -73,9 +73,9 @@ fn records_are_gathered_for_as_long_as_is_set() {
 /// Only later versions include the leader's endpoints, but older releases use the early versions.
 #[test]
 fn a_leader_responds_to_the_oldest_request_versions() {
-    let mut lone = Lone::start("");
-    lone.listener = 1;
-    let on = lone.connect();
+    let mut node = TestNode::start("");
+    node.listener = 1;
+    let on = node.connect();
     let topic_name = "__cluster_metadata";
     let vote = VoteRequest {
         topics: vec![vote_request::TopicData {
@@ -84,7 +84,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let voted = lone.request(on, 0, &vote);
+    let voted = node.request(on, 0, &vote);
     assert_eq!(voted.topics[0].partitions[0].leader_id, 1);
     let begin = BeginQuorumEpochRequest {
         topics: vec![begin_quorum_epoch_request::TopicData {
@@ -93,7 +93,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let begun = lone.request(on, 0, &begin);
+    let begun = node.request(on, 0, &begin);
     assert_eq!(begun.topics[0].partitions[0].leader_id, 1);
     let end = EndQuorumEpochRequest {
         topics: vec![end_quorum_epoch_request::TopicData {
@@ -102,7 +102,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let ended = lone.request(on, 0, &end);
+    let ended = node.request(on, 0, &end);
     assert_eq!(ended.topics[0].partitions[0].leader_id, 1);
     let snapshot = FetchSnapshotRequest {
         topics: vec![fetch_snapshot_request::TopicSnapshot {
@@ -111,7 +111,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let response = lone.request(on, 0, &snapshot);
+    let response = node.request(on, 0, &snapshot);
     assert_eq!(response.topics[0].partitions[0].current_leader.leader_id, 1);
     let fetch = FetchRequest {
         topics: vec![fetch_request::FetchTopic {
@@ -121,7 +121,7 @@ fn a_leader_responds_to_the_oldest_request_versions() {
         }],
         ..Default::default()
     };
-    let refused = lone.request(on, 11, &fetch);
+    let refused = node.request(on, 11, &fetch);
     let code = refused.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::InvalidRequest.code());
 }

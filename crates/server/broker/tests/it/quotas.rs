@@ -7,7 +7,7 @@ use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::*;
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::memory::{TOPIC, first_batch};
 
 const CLIENT: &[(&str, Option<&str>)] = &[("client-id", Some("lone"))];
@@ -16,7 +16,7 @@ const QUOTA_EXCEEDED: i16 = 89;
 
 /// Sets or removes a quota.
 pub fn set_quota(
-    lone: &mut Lone,
+    node: &mut TestNode,
     entity: &[(&'static str, Option<&'static str>)],
     key: &'static str,
     value: Option<f64>,
@@ -38,12 +38,12 @@ pub fn set_quota(
         entries: vec![entry],
         validate_only: false,
     };
-    let on = lone.connect();
-    let response = lone.request(on, 1, &request);
+    let on = node.connect();
+    let response = node.request(on, 1, &request);
     assert_eq!(response.entries[0].error_code, NONE, "{response:?}");
 }
 
-fn create(lone: &mut Lone, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
+fn create(node: &mut TestNode, name: &'static str, partitions: i32, version: i16) -> (i16, i32) {
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -54,20 +54,20 @@ fn create(lone: &mut Lone, name: &'static str, partitions: i32, version: i16) ->
         topics: vec![topic],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, version, &request);
+    let on = node.connect();
+    let response = node.request(on, version, &request);
     (response.topics[0].error_code, response.throttle_time_ms)
 }
 
-fn produce(lone: &mut Lone, on: ConnectionId, bytes: usize) -> i32 {
+fn produce(node: &mut TestNode, on: ConnectionId, bytes: usize) -> i32 {
     let request = first_batch(None, (-1, -1), &vec![0; bytes]);
-    let response = lone.request(on, 9, &request);
+    let response = node.request(on, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
     response.throttle_time_ms
 }
 
 /// Fetches from the start of the log in this session.
-fn fetch(lone: &mut Lone, on: ConnectionId, session_id: i32, session_epoch: i32) -> FetchResponse {
+fn fetch(node: &mut TestNode, on: ConnectionId, session_id: i32, session_epoch: i32) -> FetchResponse {
     let partition = FetchPartition {
         partition_max_bytes: 1,
         ..Default::default()
@@ -86,25 +86,25 @@ fn fetch(lone: &mut Lone, on: ConnectionId, session_id: i32, session_epoch: i32)
         topics: if whole { vec![topic] } else { Vec::new() },
         ..Default::default()
     };
-    lone.request(on, 11, &request)
+    node.request(on, 11, &request)
 }
 
 #[test]
 fn a_producer_is_served_and_then_throttled() {
-    let mut lone = Lone::start("");
-    let on = lone.connect();
-    create(&mut lone, TOPIC, 1, 7);
-    assert_eq!(produce(&mut lone, on, 500_000), 0, "there is no quota");
-    set_quota(&mut lone, CLIENT, "producer_byte_rate", Some(10_000.0));
-    assert_eq!(produce(&mut lone, on, 99_000), 0, "ten seconds' worth");
-    let throttle_ms = produce(&mut lone, on, 50_000);
+    let mut node = TestNode::start("");
+    let on = node.connect();
+    create(&mut node, TOPIC, 1, 7);
+    assert_eq!(produce(&mut node, on, 500_000), 0, "there is no quota");
+    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
+    assert_eq!(produce(&mut node, on, 99_000), 0, "ten seconds' worth");
+    let throttle_ms = produce(&mut node, on, 50_000);
     assert!((4_900..5_100).contains(&throttle_ms), "{throttle_ms} ms");
-    lone.pass(1_000);
-    set_quota(&mut lone, CLIENT, "producer_byte_rate", Some(100_000.0));
-    assert_eq!(produce(&mut lone, on, 1_000), 0, "the new quota holds");
-    set_quota(&mut lone, CLIENT, "producer_byte_rate", Some(10_000.0));
-    lone.pass(11_000);
-    assert_eq!(produce(&mut lone, on, 1_000), 0, "it is long ago");
+    node.pass(1_000);
+    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(100_000.0));
+    assert_eq!(produce(&mut node, on, 1_000), 0, "the new quota holds");
+    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
+    node.pass(11_000);
+    assert_eq!(produce(&mut node, on, 1_000), 0, "it is long ago");
 }
 
 #[test]
@@ -115,64 +115,64 @@ quota.window.size.seconds=2
 controller.quota.window.num=4
 controller.quota.window.size.seconds=5
 ";
-    let mut lone = Lone::start(keys);
-    let on = lone.connect();
-    create(&mut lone, TOPIC, 1, 7);
-    set_quota(&mut lone, CLIENT, "producer_byte_rate", Some(10_000.0));
-    assert_eq!(produce(&mut lone, on, 39_000), 0, "all windows but one");
-    assert!(produce(&mut lone, on, 2_000) > 0);
-    lone.pass(6_000);
-    assert_eq!(produce(&mut lone, on, 39_000), 0, "all windows are over");
+    let mut node = TestNode::start(keys);
+    let on = node.connect();
+    create(&mut node, TOPIC, 1, 7);
+    set_quota(&mut node, CLIENT, "producer_byte_rate", Some(10_000.0));
+    assert_eq!(produce(&mut node, on, 39_000), 0, "all windows but one");
+    assert!(produce(&mut node, on, 2_000) > 0);
+    node.pass(6_000);
+    assert_eq!(produce(&mut node, on, 39_000), 0, "all windows are over");
     let key = "controller_mutation_rate";
-    set_quota(&mut lone, CLIENT, key, Some(1.0));
-    assert_eq!(create(&mut lone, "all", 20, 7), (NONE, 0), "all windows");
+    set_quota(&mut node, CLIENT, key, Some(1.0));
+    assert_eq!(create(&mut node, "all", 20, 7), (NONE, 0), "all windows");
     assert_eq!(
-        create(&mut lone, "one", 1, 7),
+        create(&mut node, "one", 1, 7),
         (NONE, 0),
         "it is not below zero"
     );
-    assert_eq!(create(&mut lone, "more", 1, 7).0, QUOTA_EXCEEDED);
+    assert_eq!(create(&mut node, "more", 1, 7).0, QUOTA_EXCEEDED);
 }
 
 #[test]
 fn a_throttled_consumer_gets_empty_responses_until_its_quota_recovers() {
-    let mut lone = Lone::start("");
-    let on = lone.connect();
-    create(&mut lone, TOPIC, 1, 7);
-    produce(&mut lone, on, 50_000);
-    set_quota(&mut lone, CLIENT, "consumer_byte_rate", Some(10_000.0));
-    let first = fetch(&mut lone, on, 0, 0);
+    let mut node = TestNode::start("");
+    let on = node.connect();
+    create(&mut node, TOPIC, 1, 7);
+    produce(&mut node, on, 50_000);
+    set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
+    let first = fetch(&mut node, on, 0, 0);
     let bytes = |response: &FetchResponse| {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let records = partitions.map(|partition| partition.records.as_ref().unwrap().len());
         records.sum::<usize>()
     };
     assert!(bytes(&first) > 50_000 && first.throttle_time_ms == 0);
-    assert_eq!(bytes(&fetch(&mut lone, on, 0, 0)), 0, "twice is too much");
-    let throttled = fetch(&mut lone, on, 0, 0);
+    assert_eq!(bytes(&fetch(&mut node, on, 0, 0)), 0, "twice is too much");
+    let throttled = fetch(&mut node, on, 0, 0);
     assert!(
         (1..=2_000).contains(&throttled.throttle_time_ms),
         "{throttled:?}"
     );
     assert_eq!(throttled.session_id, 0, "no session begins by it");
     // Within a session, it receives what it missed.
-    let throttled = fetch(&mut lone, on, first.session_id, 1);
+    let throttled = fetch(&mut node, on, first.session_id, 1);
     assert_eq!(throttled.session_id, first.session_id);
     assert!(throttled.responses.is_empty() && throttled.throttle_time_ms > 0);
-    lone.pass(11_000);
-    let later = fetch(&mut lone, on, first.session_id, 2);
+    node.pass(11_000);
+    let later = fetch(&mut node, on, first.session_id, 2);
     assert!(bytes(&later) > 50_000, "{later:?}");
 }
 
 /// Such a batch never fits the windows. Kafka's brokers withhold it from the consumer forever.
 #[test]
 fn a_batch_beyond_all_windows_is_read_and_paid_for() {
-    let mut lone = Lone::start("");
-    let on = lone.connect();
-    create(&mut lone, TOPIC, 1, 7);
-    produce(&mut lone, on, 500_000);
-    set_quota(&mut lone, CLIENT, "consumer_byte_rate", Some(10_000.0));
-    let response = fetch(&mut lone, on, 0, 0);
+    let mut node = TestNode::start("");
+    let on = node.connect();
+    create(&mut node, TOPIC, 1, 7);
+    produce(&mut node, on, 500_000);
+    set_quota(&mut node, CLIENT, "consumer_byte_rate", Some(10_000.0));
+    let response = fetch(&mut node, on, 0, 0);
     assert_eq!(response.responses.len(), 1);
     assert!(
         (39_000..41_000).contains(&response.throttle_time_ms),
@@ -182,22 +182,22 @@ fn a_batch_beyond_all_windows_is_read_and_paid_for() {
 
 #[test]
 fn metadata_mutations_are_limited_by_a_token_bucket() {
-    let mut lone = Lone::start("");
+    let mut node = TestNode::start("");
     let key = "controller_mutation_rate";
-    set_quota(&mut lone, CLIENT, key, Some(1.0));
-    assert_eq!(create(&mut lone, "a", 30, 7), (NONE, 0), "it may overdraw");
-    let (code, throttle_ms) = create(&mut lone, "b", 1, 7);
+    set_quota(&mut node, CLIENT, key, Some(1.0));
+    assert_eq!(create(&mut node, "a", 30, 7), (NONE, 0), "it may overdraw");
+    let (code, throttle_ms) = create(&mut node, "b", 1, 7);
     assert_eq!(code, QUOTA_EXCEEDED);
     assert!((18_000..=19_000).contains(&throttle_ms), "{throttle_ms} ms");
-    let (code, throttle_ms) = create(&mut lone, "b", 1, 5);
+    let (code, throttle_ms) = create(&mut node, "b", 1, 5);
     assert_eq!(code, NONE, "an old client does not know the code");
     assert!((19_000..=20_000).contains(&throttle_ms), "{throttle_ms} ms");
-    let on = lone.connect();
+    let on = node.connect();
     let request = DeleteTopicsRequest {
         topic_names: vec!["a".into()],
         ..Default::default()
     };
-    let response = lone.request(on, 5, &request);
+    let response = node.request(on, 5, &request);
     assert_eq!(response.responses[0].error_code, QUOTA_EXCEEDED);
     let more = CreatePartitionsTopic {
         name: "a".into(),
@@ -208,35 +208,35 @@ fn metadata_mutations_are_limited_by_a_token_bucket() {
         topics: vec![more],
         ..Default::default()
     };
-    let refused = lone.request(on, 3, &request);
+    let refused = node.request(on, 3, &request);
     assert_eq!(refused.results[0].error_code, QUOTA_EXCEEDED);
-    lone.client_id = "other".into();
-    assert_eq!(lone.request(on, 3, &request).results[0].error_code, NONE);
-    lone.client_id = "lone".into();
-    lone.pass(21_000);
-    assert_eq!(create(&mut lone, "c", 1, 7), (NONE, 0));
+    node.client_id = "other".into();
+    assert_eq!(node.request(on, 3, &request).results[0].error_code, NONE);
+    node.client_id = "lone".into();
+    node.pass(21_000);
+    assert_eq!(create(&mut node, "c", 1, 7), (NONE, 0));
 }
 
 #[test]
 fn the_request_quota_throttles_a_client_for_at_most_a_second() {
-    let mut lone = Lone::start("");
+    let mut node = TestNode::start("");
     set_quota(
-        &mut lone,
+        &mut node,
         &[("user", None)],
         "request_percentage",
         Some(1.0),
     );
-    let on = lone.connect();
-    let send = |lone: &mut Lone| lone.request(on, 9, &MetadataRequest::default());
-    assert_eq!(send(&mut lone).throttle_time_ms, 0);
+    let on = node.connect();
+    let send = |node: &mut TestNode| node.request(on, 9, &MetadataRequest::default());
+    assert_eq!(send(&mut node).throttle_time_ms, 0);
     // The quota for ten seconds is 100 ms of thread time, as measured by the I/O layer.
-    lone.busy(std::time::Duration::from_millis(105));
-    let throttle_ms = send(&mut lone).throttle_time_ms;
+    node.busy(std::time::Duration::from_millis(105));
+    let throttle_ms = send(&mut node).throttle_time_ms;
     assert!((490..=500).contains(&throttle_ms), "{throttle_ms} ms");
-    lone.busy(std::time::Duration::from_secs(5));
-    assert_eq!(send(&mut lone).throttle_time_ms, 1000);
+    node.busy(std::time::Duration::from_secs(5));
+    assert_eq!(send(&mut node).throttle_time_ms, 1000);
     // Other nodes are exempt.
-    lone.listener = 1;
+    node.listener = 1;
     let heartbeat = BrokerHeartbeatRequest::default();
-    assert_eq!(lone.request(on, 1, &heartbeat).throttle_time_ms, 0);
+    assert_eq!(node.request(on, 1, &heartbeat).throttle_time_ms, 0);
 }

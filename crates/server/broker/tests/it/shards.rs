@@ -16,15 +16,15 @@ use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::temp_dir;
 
 use crate::keys::{OTHER, TIMEOUT, create_at, register_other, set};
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const TOPIC: &str = "t";
 const GROUPS: usize = 30;
 const BROKER: i8 = 4;
 
-fn send<R: Request>(lone: &mut Lone, version: i16, request: &R) -> R::Response {
-    let on = lone.connect();
-    lone.request(on, version, request)
+fn send<R: Request>(node: &mut TestNode, version: i16, request: &R) -> R::Response {
+    let on = node.connect();
+    node.request(on, version, request)
 }
 
 fn groups() -> Vec<Str> {
@@ -32,13 +32,13 @@ fn groups() -> Vec<Str> {
 }
 
 /// A node on which group `n` has committed offset `n`. The offsets topic does not have the configured 50 partitions.
-fn with_groups(threads: usize, partitions: i32) -> Lone {
-    let mut lone = Lone::start(&format!(
+fn with_groups(threads: usize, partitions: i32) -> TestNode {
+    let mut node = TestNode::start(&format!(
         "group.coordinator.threads={threads}\ngroup.consumer.assignment.interval.ms=0"
     ));
-    assert_eq!(lone.parts.groups.shards.len(), threads);
-    create_at(&mut lone, "__consumer_offsets", partitions, &[1]);
-    create_at(&mut lone, TOPIC, 1, &[1]);
+    assert_eq!(node.parts.groups.shards.len(), threads);
+    create_at(&mut node, "__consumer_offsets", partitions, &[1]);
+    create_at(&mut node, TOPIC, 1, &[1]);
     for (committed_offset, group_id) in (0..).zip(groups()) {
         let partition = OffsetCommitRequestPartition {
             committed_offset,
@@ -54,14 +54,14 @@ fn with_groups(threads: usize, partitions: i32) -> Lone {
             }],
             ..Default::default()
         };
-        let response = send(&mut lone, 8, &request);
+        let response = send(&mut node, 8, &request);
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
     }
-    lone
+    node
 }
 
 /// The offsets of all groups, from one request.
-fn offsets(lone: &mut Lone) -> Vec<i64> {
+fn offsets(node: &mut TestNode) -> Vec<i64> {
     let all_topics = |group_id| OffsetFetchRequestGroup {
         group_id,
         topics: None,
@@ -71,7 +71,7 @@ fn offsets(lone: &mut Lone) -> Vec<i64> {
         groups: groups().into_iter().map(all_topics).collect(),
         ..Default::default()
     };
-    let response = send(lone, 8, &request);
+    let response = send(node, 8, &request);
     assert!(response.groups.iter().all(|group| group.error_code == 0));
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     topics.map(|t| t.partitions[0].committed_offset).collect()
@@ -82,9 +82,9 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
     // With two partitions, some mailboxes have none.
     for partitions in [2, 7] {
         let responses = [1, 4].map(|threads| {
-            let lone = &mut with_groups(threads, partitions);
-            assert!(offsets(lone).into_iter().eq(0..GROUPS as i64));
-            let listed = send(lone, 5, &ListGroupsRequest::default());
+            let node = &mut with_groups(threads, partitions);
+            assert!(offsets(node).into_iter().eq(0..GROUPS as i64));
+            let listed = send(node, 5, &ListGroupsRequest::default());
             assert_eq!(listed.groups.len(), GROUPS);
             let mut named = groups();
             named.insert(0, "unknown".into());
@@ -92,13 +92,13 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
                 groups: named.clone(),
                 ..Default::default()
             };
-            let described = send(lone, 6, &describe);
+            let described = send(node, 6, &describe);
             named.truncate(11);
             let delete = DeleteGroupsRequest {
                 groups_names: named,
             };
-            let deleted = send(lone, 2, &delete);
-            assert!(offsets(lone).into_iter().eq(10..GROUPS as i64));
+            let deleted = send(node, 2, &delete);
+            assert!(offsets(node).into_iter().eq(10..GROUPS as i64));
             format!("{listed:#?} {described:#?} {deleted:#?}")
         });
         assert_eq!(responses[0], responses[1]);
@@ -108,19 +108,19 @@ fn requests_for_many_groups_get_the_same_responses_from_several_mailboxes() {
 /// Only the partition's own mailbox can attach the transaction's verification to the batch.
 #[test]
 fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
-    let mut lone = Lone::start("group.coordinator.threads=3");
+    let mut node = TestNode::start("group.coordinator.threads=3");
     let request = TxnOffsetCommitRequest {
         transactional_id: "x".into(),
         group_id: "g".into(),
         ..Default::default()
     };
     let is_routed_again = |mailbox: &usize| {
-        let on = lone.connect();
-        let Some(Action::Groups(event)) = lone.hand_in(on, 3, &request).actions.pop() else {
+        let on = node.connect();
+        let Some(Action::Groups(event)) = node.hand_in(on, 3, &request).actions.pop() else {
             panic!("the request is for the group coordinator");
         };
         let mut out = Outbox::default();
-        lone.parts.groups.shards[*mailbox].step(event, lone.now, &mut out);
+        node.parts.groups.shards[*mailbox].step(event, node.now, &mut out);
         matches!(&out.actions[..], [Action::Groups(CoordinatorEvent::Own(event))]
             if format!("{event:?}").starts_with("TxnOffsetCommit"))
     };
@@ -129,29 +129,29 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
 
 #[test]
 fn surveys_and_topic_deletions_reach_every_mailbox() {
-    let lone = &mut with_groups(3, 7);
-    let shards = lone.parts.groups.shards.iter();
+    let node = &mut with_groups(3, 7);
+    let shards = node.parts.groups.shards.iter();
     let led = shards.map(|shard| shard.coordinator().runtime().led().count());
     let led: Vec<usize> = led.collect();
     assert!(!led.contains(&0) && led.iter().sum::<usize>() == 7);
-    lone.post(SurveyEvent::MetricsRequested);
-    lone.pass(1000);
-    let survey = lone.parts.broker.surveyed.newest().unwrap();
+    node.post(SurveyEvent::MetricsRequested);
+    node.pass(1000);
+    let survey = node.parts.broker.surveyed.newest().unwrap();
     assert_eq!(survey.groups.len(), GROUPS);
-    assert_eq!(survey.places(lone.now).count(), GROUPS);
+    assert_eq!(survey.places(node.now).count(), GROUPS);
     let delete = DeleteTopicsRequest {
         topic_names: vec![TOPIC.into()],
         timeout_ms: 1000,
         ..Default::default()
     };
-    assert_eq!(send(lone, 5, &delete).responses[0].error_code, 0);
-    create_at(lone, TOPIC, 1, &[1]);
-    assert_eq!(offsets(lone), [0; 0]);
+    assert_eq!(send(node, 5, &delete).responses[0].error_code, 0);
+    create_at(node, TOPIC, 1, &[1]);
+    assert_eq!(offsets(node), [0; 0]);
 }
 
 #[test]
 fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
-    let lone = &mut with_groups(3, 7);
+    let node = &mut with_groups(3, 7);
     let join = |group_id| ConsumerGroupHeartbeatRequest {
         group_id,
         member_id: "m".into(),
@@ -164,10 +164,10 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
     let mut assigned = BTreeSet::new();
     for round in 0..10 {
         if round == 2 {
-            create_at(lone, "new-topic", 1, &[1]);
+            create_at(node, "new-topic", 1, &[1]);
         }
         for member in &mut members {
-            let response = send(lone, 1, member);
+            let response = send(node, 1, member);
             assert_eq!(response.error_code, 0, "{response:?}");
             member.member_epoch = response.member_epoch;
             if response
@@ -177,36 +177,36 @@ fn a_new_topic_is_assigned_to_the_matching_subscriptions_of_every_mailbox() {
                 assigned.insert(member.group_id.clone());
             }
         }
-        lone.pass(3000);
+        node.pass(3000);
     }
     assert_eq!(assigned.len(), GROUPS);
 }
 
 #[test]
 fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
-    let mut lone = Lone::start(&format!("{TIMEOUT}num.replica.fetchers=2"));
-    register_other(&mut lone, true);
-    create_at(&mut lone, TOPIC, 12, &[OTHER, 1]);
+    let mut node = TestNode::start(&format!("{TIMEOUT}num.replica.fetchers=2"));
+    register_other(&mut node, true);
+    create_at(&mut node, TOPIC, 12, &[OTHER, 1]);
     // Each of the two threads keeps a fetcher.
     for (set_to, fetchers) in [(4, 4), (3, 3), (2, 2), (1, 2)] {
-        let on = lone.connect();
+        let on = node.connect();
         let key = "num.replica.fetchers";
-        set(&mut lone, on, BROKER, "1", key, set_to.to_string());
-        lone.pass(3000);
-        lone.forget();
-        lone.pass(3000);
-        let lanes = lone.calls.iter().map(|(_, call)| call.lane);
+        set(&mut node, on, BROKER, "1", key, set_to.to_string());
+        node.pass(3000);
+        node.forget();
+        node.pass(3000);
+        let lanes = node.calls.iter().map(|(_, call)| call.lane);
         let lanes: BTreeSet<_> = lanes.filter(|l| matches!(l, Lane::Fetch(_))).collect();
         assert_eq!(lanes, (0..fetchers).map(Lane::Fetch).collect());
     }
 }
 
 /// Appends 20 records of 1,000 bytes with the same key.
-fn produce(lone: &mut Lone, index: i32) {
+fn produce(node: &mut TestNode, index: i32) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     for _ in 0..20 {
         let record = NewRecord {
-            timestamp: Timestamp(lone.now.wall.0),
+            timestamp: Timestamp(node.now.wall.0),
             key: Some(b"key"),
             value: Some(&[0; 1000]),
             ..Default::default()
@@ -224,7 +224,7 @@ fn produce(lone: &mut Lone, index: i32) {
         }],
         ..Default::default()
     };
-    let response = send(lone, 9, &request);
+    let response = send(node, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
@@ -236,16 +236,16 @@ fn seconds_to_clean(threads: usize) -> u64 {
         "log.cleaner.threads={threads}\nlog.cleaner.io.max.bytes.per.second=10000\nlog.cleaner.backoff.ms=1000\n\
          log.cleanup.policy=compact\nlog.roll.ms=1"
     );
-    let mut lone = Lone::on(Arc::new(OsDisk), dir.path(), &keys);
-    assert_eq!(lone.parts.cleaner.shards.len(), threads);
-    create_at(&mut lone, TOPIC, LOGS, &[1]);
+    let mut node = TestNode::on(Arc::new(OsDisk), dir.path(), &keys);
+    assert_eq!(node.parts.cleaner.shards.len(), threads);
+    create_at(&mut node, TOPIC, LOGS, &[1]);
     for _ in 0..2 {
-        (0..LOGS).for_each(|partition| produce(&mut lone, partition));
-        lone.pass(2);
+        (0..LOGS).for_each(|partition| produce(&mut node, partition));
+        node.pass(2);
     }
     let checkpoint = dir.path().join("cleaner-offset-checkpoint");
     let is_done = |_: &u64| {
-        lone.pass(1000);
+        node.pass(1000);
         let text = std::fs::read_to_string(&checkpoint).unwrap_or_default();
         (0..LOGS).all(|partition| text.contains(&format!("{TOPIC} {partition} 20")))
     };

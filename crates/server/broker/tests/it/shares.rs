@@ -16,7 +16,7 @@ use milena_protocol::share_fetch_response::PartitionData;
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord, Record, batches};
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const GROUP: &str = "g";
 const ACCEPT: i8 = 1;
@@ -37,8 +37,8 @@ struct Member {
 type Got = Vec<(i64, i64, i16)>;
 
 impl Member {
-    fn of(lone: &mut Lone, id: &'static str, topic: Uuid) -> Member {
-        let on = lone.connect();
+    fn of(node: &mut TestNode, id: &'static str, topic: Uuid) -> Member {
+        let on = node.connect();
         Member {
             on,
             id: id.into(),
@@ -86,14 +86,14 @@ impl Member {
     }
 
     /// Acknowledges records and fetches more.
-    fn fetch(&mut self, lone: &mut Lone, acks: &[(i64, i64, i8)], records_max: i32) -> Got {
+    fn fetch(&mut self, node: &mut TestNode, acks: &[(i64, i64, i8)], records_max: i32) -> Got {
         let request = self.request(acks, records_max);
-        let response = Member::partition_data(&lone.request(self.on, 1, &request));
+        let response = Member::partition_data(&node.request(self.on, 1, &request));
         assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
         got(&response)
     }
 
-    fn acknowledge(&mut self, lone: &mut Lone, first: i64, last: i64, what: i8) -> i16 {
+    fn acknowledge(&mut self, node: &mut TestNode, first: i64, last: i64, what: i8) -> i16 {
         let batch = acknowledge::AcknowledgementBatch {
             first_offset: first,
             last_offset: last,
@@ -114,7 +114,7 @@ impl Member {
             ..Default::default()
         };
         self.epoch += 1;
-        let response = lone.request(self.on, 1, &request);
+        let response = node.request(self.on, 1, &request);
         assert_eq!(response.error_code, 0);
         response.responses[0].partitions[0].error_code
     }
@@ -127,7 +127,7 @@ fn got(data: &PartitionData) -> Got {
         .collect()
 }
 
-fn create(lone: &mut Lone, name: &'static str, configs: &[(&'static str, &'static str)]) -> Uuid {
+fn create(node: &mut TestNode, name: &'static str, configs: &[(&'static str, &'static str)]) -> Uuid {
     let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -144,8 +144,8 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&'static str, &'stati
         timeout_ms: 1000,
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 7, &request);
+    let on = node.connect();
+    let response = node.request(on, 7, &request);
     assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     response.topics[0].topic_id
 }
@@ -154,11 +154,11 @@ fn create(lone: &mut Lone, name: &'static str, configs: &[(&'static str, &'stati
 const MADE: Timestamp = Timestamp(1_795_440_000_000);
 
 /// Produces one batch with this many records.
-fn produce(lone: &mut Lone, topic: &'static str, records: usize) {
-    produce_with(lone, topic, records, ("own", "header"));
+fn produce(node: &mut TestNode, topic: &'static str, records: usize) {
+    produce_with(node, topic, records, ("own", "header"));
 }
 
-fn produce_with(lone: &mut Lone, topic: &'static str, records: usize, header: (&str, &str)) {
+fn produce_with(node: &mut TestNode, topic: &'static str, records: usize, header: (&str, &str)) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     for number in 0..records {
         let value = format!("value {number}");
@@ -170,11 +170,11 @@ fn produce_with(lone: &mut Lone, topic: &'static str, records: usize, header: (&
         };
         builder.append(record).unwrap();
     }
-    send(lone, topic, builder, None);
+    send(node, topic, builder, None);
 }
 
 fn send(
-    lone: &mut Lone,
+    node: &mut TestNode,
     topic: &'static str,
     builder: BatchBuilder,
     transaction: Option<&'static str>,
@@ -193,13 +193,13 @@ fn send(
             ..Default::default()
         }],
     };
-    let on = lone.connect();
-    let response = lone.request(on, 9, &request);
+    let on = node.connect();
+    let response = node.request(on, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
 /// Sets configs of the group, and returns the error code.
-fn configure(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> i16 {
+fn configure(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> i16 {
     let configs = configs.iter().map(|(name, value)| AlterableConfig {
         name: (*name).into(),
         value: Some((*value).into()),
@@ -214,8 +214,8 @@ fn configure(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> i16 {
         resources: vec![resource],
         ..Default::default()
     };
-    let on = lone.connect();
-    lone.request(on, 1, &request).responses[0].error_code
+    let on = node.connect();
+    node.request(on, 1, &request).responses[0].error_code
 }
 
 /// Initializes the group's state at the start of the partition.
@@ -235,11 +235,11 @@ fn initialization(topic: Uuid) -> InitializeShareGroupStateRequest {
 }
 
 /// Sets the group's configs and initializes its state at the start of the partition.
-fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)]) {
-    assert_eq!(configure(lone, configs), 0);
-    let (on, request) = (lone.connect(), initialization(topic));
+fn begin(node: &mut TestNode, topic: Uuid, configs: &[(&'static str, &'static str)]) {
+    assert_eq!(configure(node, configs), 0);
+    let (on, request) = (node.connect(), initialization(topic));
     for _ in 0..100 {
-        let response = lone.request(on, 0, &request);
+        let response = node.request(on, 0, &request);
         if response.results[0].partitions[0].error_code == 0 {
             return;
         }
@@ -250,15 +250,15 @@ fn begin(lone: &mut Lone, topic: Uuid, configs: &[(&'static str, &'static str)])
             coordinator_keys: vec![key.into()],
             ..Default::default()
         };
-        lone.request(on, 6, &find);
-        lone.pass(100);
+        node.request(on, 6, &find);
+        node.pass(100);
     }
     panic!("the group's state can't be initialized");
 }
 
 /// A fetch of a topic's first partition from offset 0.
-fn fetch_of(lone: &Lone, topic: &str) -> FetchRequest {
-    let dead = lone.parts.broker.view.topic_id(topic).expect("it is there");
+fn fetch_of(node: &TestNode, topic: &str) -> FetchRequest {
+    let dead = node.parts.broker.view.topic_id(topic).expect("it is there");
     FetchRequest {
         max_bytes: 1 << 20,
         session_epoch: -1,
@@ -275,9 +275,9 @@ fn fetch_of(lone: &Lone, topic: &str) -> FetchRequest {
 }
 
 /// The bytes that such a fetch gets.
-fn fetched(lone: &mut Lone, topic: &str) -> Bytes {
-    let (on, request) = (lone.connect(), fetch_of(lone, topic));
-    let response = lone.request(on, 13, &request);
+fn fetched(node: &mut TestNode, topic: &str) -> Bytes {
+    let (on, request) = (node.connect(), fetch_of(node, topic));
+    let response = node.request(on, 13, &request);
     let Some(Records::Bytes(bytes)) = &response.responses[0].partitions[0].records else {
         panic!("{response:?}");
     };
@@ -285,15 +285,15 @@ fn fetched(lone: &mut Lone, topic: &str) -> Bytes {
 }
 
 /// The records of the first batch.
-fn read(lone: &mut Lone, topic: &str) -> Vec<Record> {
-    let batch = batches(fetched(lone, topic)).next().unwrap().unwrap();
+fn read(node: &mut TestNode, topic: &str) -> Vec<Record> {
+    let batch = batches(fetched(node, topic)).next().unwrap().unwrap();
     batch
         .records(Default::default())
         .map(Result::unwrap)
         .collect()
 }
 
-fn start() -> Lone {
+fn start() -> TestNode {
     start_with("")
 }
 
@@ -301,55 +301,55 @@ const CONFIGS: &str = "share.coordinator.state.topic.replication.factor=1\nshare
          share.coordinator.state.topic.num.partitions=1\nerrors.deadletterqueue.auto.create.topics.enable=true\n\
          default.replication.factor=1\n";
 
-fn start_with(more: &str) -> Lone {
-    Lone::start(&format!("{CONFIGS}{more}"))
+fn start_with(more: &str) -> TestNode {
+    TestNode::start(&format!("{CONFIGS}{more}"))
 }
 
 #[test]
 fn a_member_beyond_the_session_limit_waits_for_its_refusal() {
-    let mut lone = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
-    let topic = create(&mut lone, "t", &[]);
-    begin(&mut lone, topic, &[]);
-    let mut a = Member::of(&mut lone, "a", topic);
-    assert_eq!(a.fetch(&mut lone, &[], 5), []);
-    let mut b = Member::of(&mut lone, "b", topic);
+    let mut node = start_with("group.share.max.share.sessions=1\ngroup.share.max.size=1");
+    let topic = create(&mut node, "t", &[]);
+    begin(&mut node, topic, &[]);
+    let mut a = Member::of(&mut node, "a", topic);
+    assert_eq!(a.fetch(&mut node, &[], 5), []);
+    let mut b = Member::of(&mut node, "b", topic);
     b.wait_ms = 5000;
     let request = b.request(&[], 5);
-    let waits = lone.send(b.on, 1, &request);
-    lone.pass(4900);
-    assert!(lone.response::<ShareFetchRequest>(b.on, waits, 1).is_none());
-    lone.pass(200);
-    let response = lone.response::<ShareFetchRequest>(b.on, waits, 1).unwrap();
+    let waits = node.send(b.on, 1, &request);
+    node.pass(4900);
+    assert!(node.response::<ShareFetchRequest>(b.on, waits, 1).is_none());
+    node.pass(200);
+    let response = node.response::<ShareFetchRequest>(b.on, waits, 1).unwrap();
     assert_eq!(response.error_code, SESSION_LIMIT_REACHED);
 }
 
 #[test]
 fn a_record_is_held_by_one_member_until_it_is_accepted() {
-    let mut lone = start();
-    let topic = create(&mut lone, "t", &[]);
+    let mut node = start();
+    let topic = create(&mut node, "t", &[]);
     let configs = [
         ("share.record.lock.duration.ms", "15000"),
         ("share.delivery.count.limit", "10"),
     ];
-    begin(&mut lone, topic, &configs);
-    produce(&mut lone, "t", 10);
+    begin(&mut node, topic, &configs);
+    produce(&mut node, "t", 10);
     let (mut a, mut b) = (
-        Member::of(&mut lone, "a", topic),
-        Member::of(&mut lone, "b", topic),
+        Member::of(&mut node, "a", topic),
+        Member::of(&mut node, "b", topic),
     );
     assert_eq!(
-        a.fetch(&mut lone, &[], 5),
+        a.fetch(&mut node, &[], 5),
         [(0, 9, 1)],
         "a batch is not cut"
     );
-    assert_eq!(b.fetch(&mut lone, &[], 5), []);
-    assert_eq!(a.acknowledge(&mut lone, 0, 3, ACCEPT), 0);
-    assert_eq!(b.acknowledge(&mut lone, 4, 4, ACCEPT), 121, "it is not its");
-    assert_eq!(a.acknowledge(&mut lone, 4, 5, RELEASE), 0);
-    assert_eq!(b.fetch(&mut lone, &[], 5), [(4, 5, 2)]);
-    lone.pass(16_000);
+    assert_eq!(b.fetch(&mut node, &[], 5), []);
+    assert_eq!(a.acknowledge(&mut node, 0, 3, ACCEPT), 0);
+    assert_eq!(b.acknowledge(&mut node, 4, 4, ACCEPT), 121, "it is not its");
+    assert_eq!(a.acknowledge(&mut node, 4, 5, RELEASE), 0);
+    assert_eq!(b.fetch(&mut node, &[], 5), [(4, 5, 2)]);
+    node.pass(16_000);
     assert_eq!(
-        b.fetch(&mut lone, &[], 100),
+        b.fetch(&mut node, &[], 100),
         [(4, 5, 3), (6, 9, 2)],
         "their time was up"
     );
@@ -357,76 +357,76 @@ fn a_record_is_held_by_one_member_until_it_is_accepted() {
     // A waiting fetch receives newly produced and released records.
     a.wait_ms = 5000;
     let request = a.request(&[], 5);
-    let waits = lone.send(a.on, 1, &request);
-    assert!(lone.response::<ShareFetchRequest>(a.on, waits, 1).is_none());
-    produce(&mut lone, "t", 1);
-    let response = lone.response::<ShareFetchRequest>(a.on, waits, 1);
+    let waits = node.send(a.on, 1, &request);
+    assert!(node.response::<ShareFetchRequest>(a.on, waits, 1).is_none());
+    produce(&mut node, "t", 1);
+    let response = node.response::<ShareFetchRequest>(a.on, waits, 1);
     assert_eq!(got(&Member::partition_data(&response.unwrap())), [(10, 10, 1)]);
     let request = a.request(&[(10, 10, ACCEPT)], 5);
-    let waits = lone.send(a.on, 1, &request);
-    lone.hang_up(b.on);
-    let response = lone.response::<ShareFetchRequest>(a.on, waits, 1);
+    let waits = node.send(a.on, 1, &request);
+    node.hang_up(b.on);
+    let response = node.response::<ShareFetchRequest>(a.on, waits, 1);
     assert_eq!(
         got(&Member::partition_data(&response.unwrap())),
         [(4, 5, 4), (6, 9, 3)]
     );
 
     // After all members leave, the next member still sees the records as accepted.
-    lone.hang_up(a.on);
-    let mut c = Member::of(&mut lone, "c", topic);
-    assert_eq!(c.fetch(&mut lone, &[], 100), [(4, 5, 5), (6, 9, 4)]);
+    node.hang_up(a.on);
+    let mut c = Member::of(&mut node, "c", topic);
+    assert_eq!(c.fetch(&mut node, &[], 100), [(4, 5, 5), (6, 9, 4)]);
 }
 
 #[test]
 fn the_next_member_waits_until_the_deliveries_of_the_last_one_are_stored() {
-    let mut lone = start();
-    let topic = create(&mut lone, "t", &[]);
-    begin(&mut lone, topic, &[]);
-    produce(&mut lone, "t", 1);
-    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut lone, id, topic));
-    assert_eq!(a.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
-    let Some(Action::Deferred(departure)) = lone.parts.broker.shares.hung_up(a.on) else {
+    let mut node = start();
+    let topic = create(&mut node, "t", &[]);
+    begin(&mut node, topic, &[]);
+    produce(&mut node, "t", 1);
+    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut node, id, topic));
+    assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
+    let Some(Action::Deferred(departure)) = node.parts.broker.shares.hung_up(a.on) else {
         panic!("the member has no session");
     };
     let mut delayed = Outbox::default();
-    departure.carry_out(lone.now, &mut delayed);
+    departure.carry_out(node.now, &mut delayed);
 
     b.wait_ms = 5000;
     let request = b.request(&[], 5);
-    let sequence = lone.send(b.on, 1, &request);
-    lone.pass(1000);
-    let early = lone.response::<ShareFetchRequest>(b.on, sequence, 1);
+    let sequence = node.send(b.on, 1, &request);
+    node.pass(1000);
+    let early = node.response::<ShareFetchRequest>(b.on, sequence, 1);
     assert!(early.is_none(), "{early:?}");
     for action in delayed.actions {
-        lone.post(action);
+        node.post(action);
     }
-    lone.pass(1000);
-    let response = lone.response::<ShareFetchRequest>(b.on, sequence, 1);
+    node.pass(1000);
+    let response = node.response::<ShareFetchRequest>(b.on, sequence, 1);
     assert_eq!(got(&Member::partition_data(&response.unwrap())), [(0, 0, 2)]);
-    assert_eq!(b.acknowledge(&mut lone, 0, 0, ACCEPT), 0);
+    assert_eq!(b.acknowledge(&mut node, 0, 0, ACCEPT), 0);
 }
 
 #[test]
 fn a_member_that_hangs_up_while_its_accept_is_stored_locks_nothing() {
-    let mut lone = start();
-    let topic = create(&mut lone, "t", &[]);
-    begin(&mut lone, topic, &[]);
-    produce(&mut lone, "t", 1);
-    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut lone, id, topic));
-    assert_eq!(a.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
-    assert_eq!(b.fetch(&mut lone, &[], 5), []);
-    produce(&mut lone, "t", 3);
+    let mut node = start();
+    let topic = create(&mut node, "t", &[]);
+    begin(&mut node, topic, &[]);
+    produce(&mut node, "t", 1);
+    let [mut a, mut b] = ["a", "b"].map(|id| Member::of(&mut node, id, topic));
+    assert_eq!(a.fetch(&mut node, &[], 5), [(0, 0, 1)]);
+    assert_eq!(b.fetch(&mut node, &[], 5), []);
+    produce(&mut node, "t", 3);
     let request = a.request(&[(0, 0, ACCEPT)], 5);
-    lone.send_and_go(a.on, 1, &request);
+    node.send_and_go(a.on, 1, &request);
     assert_eq!(
-        b.fetch(&mut lone, &[], 5),
+        b.fetch(&mut node, &[], 5),
         [(1, 3, 1)],
         "they were never delivered"
     );
 }
 
 /// Ready, locked, delayed and dead records, with the offset of the first of each.
-fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
+fn backlog(node: &mut TestNode, topic: &'static str) -> Vec<(i64, i64)> {
     let request = DescribeProducersRequest {
         topics: vec![describe_producers_request::TopicRequest {
             name: topic.into(),
@@ -434,8 +434,8 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
         }],
         share_group: Some(GROUP.into()),
     };
-    let on = lone.connect();
-    let response = lone.request(on, 0, &request);
+    let on = node.connect();
+    let response = node.request(on, 0, &request);
     let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     for pile in &partition.share_backlog {
@@ -450,48 +450,48 @@ fn backlog(lone: &mut Lone, topic: &'static str) -> Vec<(i64, i64)> {
 
 #[test]
 fn the_backlog_is_reported_with_and_without_members() {
-    let mut lone = start();
-    let topic = create(&mut lone, "t", &[]);
-    begin(&mut lone, topic, &[("share.release.delay.ms", "60000")]);
-    produce(&mut lone, "t", 6);
-    produce(&mut lone, "t", 4);
+    let mut node = start();
+    let topic = create(&mut node, "t", &[]);
+    begin(&mut node, topic, &[("share.release.delay.ms", "60000")]);
+    produce(&mut node, "t", 6);
+    produce(&mut node, "t", 4);
     let none = (0, -1);
-    assert_eq!(backlog(&mut lone, "t"), [(10, 0), none, none, none]);
-    let mut member = Member::of(&mut lone, "a", topic);
-    assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 5, 1)]);
+    assert_eq!(backlog(&mut node, "t"), [(10, 0), none, none, none]);
+    let mut member = Member::of(&mut node, "a", topic);
+    assert_eq!(member.fetch(&mut node, &[], 5), [(0, 5, 1)]);
     for (offset, what) in [(0, ACCEPT), (1, REJECT), (2, RELEASE), (3, REJECT)] {
-        assert_eq!(member.acknowledge(&mut lone, offset, offset, what), 0);
+        assert_eq!(member.acknowledge(&mut node, offset, offset, what), 0);
     }
     let at_work = [(4, 6), (2, 4), (1, 2), (2, 1)];
-    assert_eq!(backlog(&mut lone, "t"), at_work);
-    lone.hang_up(member.on);
+    assert_eq!(backlog(&mut node, "t"), at_work);
+    node.hang_up(member.on);
     // A departed member's records are available immediately. The released one keeps its delay.
-    assert_eq!(backlog(&mut lone, "t"), [(6, 4), none, (1, 2), (2, 1)]);
+    assert_eq!(backlog(&mut node, "t"), [(6, 4), none, (1, 2), (2, 1)]);
 }
 
 #[test]
 fn a_rejected_record_goes_to_the_dead_letters() {
-    let mut lone = start();
-    let topic = create(&mut lone, "t", &[]);
+    let mut node = start();
+    let topic = create(&mut node, "t", &[]);
     let configs = [
         ("errors.deadletterqueue.topic.name", "dlq.t"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
-    begin(&mut lone, topic, &configs);
-    produce(&mut lone, "t", 3);
-    let mut member = Member::of(&mut lone, "a", topic);
-    assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 2, 1)]);
+    begin(&mut node, topic, &configs);
+    produce(&mut node, "t", 3);
+    let mut member = Member::of(&mut node, "a", topic);
+    assert_eq!(member.fetch(&mut node, &[], 5), [(0, 2, 1)]);
     assert_eq!(
         member.fetch(
-            &mut lone,
+            &mut node,
             &[(0, 0, ACCEPT), (1, 1, REJECT), (2, 2, ACCEPT)],
             5
         ),
         []
     );
-    lone.pass(5000);
+    node.pass(5000);
 
-    let letters = read(&mut lone, "dlq.t");
+    let letters = read(&mut node, "dlq.t");
     assert_eq!(letters.len(), 1);
     assert_eq!(letters[0].value.as_deref(), Some(&b"value 1"[..]));
     let headers = letters[0].headers.iter();
@@ -518,42 +518,42 @@ fn a_rejected_record_goes_to_the_dead_letters() {
 
 #[test]
 fn released_records_come_later_and_hold_up_no_others() {
-    let mut lone = start();
-    let topic = create(&mut lone, "t", &[]);
+    let mut node = start();
+    let topic = create(&mut node, "t", &[]);
     let configs = [
         ("share.release.delay.ms", "5000"),
         ("share.not.before.max.ms", "8000"),
     ];
-    begin(&mut lone, topic, &configs);
-    produce(&mut lone, "t", 2);
-    let mut member = Member::of(&mut lone, "a", topic);
-    assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 1, 1)]);
+    begin(&mut node, topic, &configs);
+    produce(&mut node, "t", 2);
+    let mut member = Member::of(&mut node, "a", topic);
+    assert_eq!(member.fetch(&mut node, &[], 5), [(0, 1, 1)]);
     // A record whose header requests a longer delay than is allowed.
-    produce_with(&mut lone, "t", 1, ("not-before", &i64::MAX.to_string()));
-    produce_with(&mut lone, "t", 1, ("not-before", "soon"));
+    produce_with(&mut node, "t", 1, ("not-before", &i64::MAX.to_string()));
+    produce_with(&mut node, "t", 1, ("not-before", "soon"));
     let acks = [(0, 0, ACCEPT), (1, 1, RELEASE)];
-    assert_eq!(member.fetch(&mut lone, &acks, 5), [(3, 3, 1)]);
-    assert_eq!(member.fetch(&mut lone, &[(3, 3, ACCEPT)], 5), []);
-    lone.pass(4_000);
-    assert_eq!(member.fetch(&mut lone, &[], 5), []);
-    lone.pass(1_000);
-    assert_eq!(member.fetch(&mut lone, &[], 5), [(1, 1, 2)]);
-    lone.pass(3_000);
-    assert_eq!(member.fetch(&mut lone, &[], 5), [(2, 2, 1)]);
+    assert_eq!(member.fetch(&mut node, &acks, 5), [(3, 3, 1)]);
+    assert_eq!(member.fetch(&mut node, &[(3, 3, ACCEPT)], 5), []);
+    node.pass(4_000);
+    assert_eq!(member.fetch(&mut node, &[], 5), []);
+    node.pass(1_000);
+    assert_eq!(member.fetch(&mut node, &[], 5), [(1, 1, 2)]);
+    node.pass(3_000);
+    assert_eq!(member.fetch(&mut node, &[], 5), [(2, 2, 1)]);
 }
 
 #[test]
 fn without_a_persister_a_group_needs_no_stored_state() {
-    let mut lone = start_with("group.share.persister.class.name=");
-    let topic = create(&mut lone, "t", &[]);
-    produce(&mut lone, "t", 2);
-    let mut a = Member::of(&mut lone, "a", topic);
-    assert_eq!(a.fetch(&mut lone, &[], 5), [], "it begins at the end");
-    produce(&mut lone, "t", 3);
-    assert_eq!(a.fetch(&mut lone, &[], 5), [(2, 4, 1)]);
-    assert_eq!(a.acknowledge(&mut lone, 2, 3, ACCEPT), 0);
-    assert_eq!(a.acknowledge(&mut lone, 4, 4, RELEASE), 0);
-    assert_eq!(a.fetch(&mut lone, &[], 5), [(4, 4, 2)]);
-    let image = lone.parts.broker.view.image();
+    let mut node = start_with("group.share.persister.class.name=");
+    let topic = create(&mut node, "t", &[]);
+    produce(&mut node, "t", 2);
+    let mut a = Member::of(&mut node, "a", topic);
+    assert_eq!(a.fetch(&mut node, &[], 5), [], "it begins at the end");
+    produce(&mut node, "t", 3);
+    assert_eq!(a.fetch(&mut node, &[], 5), [(2, 4, 1)]);
+    assert_eq!(a.acknowledge(&mut node, 2, 3, ACCEPT), 0);
+    assert_eq!(a.acknowledge(&mut node, 4, 4, RELEASE), 0);
+    assert_eq!(a.fetch(&mut node, &[], 5), [(4, 4, 2)]);
+    let image = node.parts.broker.view.image();
     assert!(image.topics.named("__share_group_state").is_none());
 }

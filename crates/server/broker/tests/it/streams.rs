@@ -11,7 +11,7 @@ use milena_protocol::{
     incremental_alter_configs_request, metadata_request,
 };
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use milena_broker::ConnectionId;
 
 const KEYS: &str = "offsets.topic.replication.factor=1
@@ -42,13 +42,13 @@ fn topology(source: &'static str) -> Topology {
     }
 }
 
-fn beat(lone: &mut Lone, epoch: i32, source: &'static str) -> StreamsGroupHeartbeatResponse {
-    beat_of(lone, "m", epoch, source)
+fn beat(node: &mut TestNode, epoch: i32, source: &'static str) -> StreamsGroupHeartbeatResponse {
+    beat_of(node, "m", epoch, source)
 }
 
 /// A heartbeat of a member that is a process by itself.
 fn beat_of(
-    lone: &mut Lone,
+    node: &mut TestNode,
     member: &'static str,
     epoch: i32,
     source: &'static str,
@@ -66,14 +66,14 @@ fn beat_of(
         warmup_tasks: joins.then(Vec::new),
         ..Default::default()
     };
-    let on = lone.connect();
-    lone.request(on, 1, &request)
+    let on = node.connect();
+    node.request(on, 1, &request)
 }
 
 /// A node with the topic `in` of two partitions, and a coordinator.
-fn start(more: &str) -> (Lone, ConnectionId) {
-    let mut lone = Lone::start(&format!("{KEYS}{more}"));
-    let on = lone.connect();
+fn start(more: &str) -> (TestNode, ConnectionId) {
+    let mut node = TestNode::start(&format!("{KEYS}{more}"));
+    let on = node.connect();
     let create = CreateTopicsRequest {
         topics: vec![create_topics_request::CreatableTopic {
             name: "in".into(),
@@ -84,26 +84,26 @@ fn start(more: &str) -> (Lone, ConnectionId) {
         timeout_ms: 1000,
         ..Default::default()
     };
-    assert_eq!(lone.request(on, 7, &create).topics[0].error_code, 0);
+    assert_eq!(node.request(on, 7, &create).topics[0].error_code, 0);
     let find = FindCoordinatorRequest {
         coordinator_keys: vec!["app".into()],
         ..Default::default()
     };
-    lone.request(on, 4, &find);
-    lone.pass(2000);
-    (lone, on)
+    node.request(on, 4, &find);
+    node.pass(2000);
+    (node, on)
 }
 
 #[test]
 fn tasks_are_assigned_once_internal_topics_are_created() {
-    let (mut lone, on) = start("");
-    let refused = beat(&mut lone, 0, "__consumer_offsets");
+    let (mut node, on) = start("");
+    let refused = beat(&mut node, 0, "__consumer_offsets");
     assert_eq!(refused.error_code, 130, "{refused:?}");
-    let joined = beat(&mut lone, 0, "in");
+    let joined = beat(&mut node, 0, "in");
     assert_eq!(joined.error_code, 0, "{joined:?}");
     assert_eq!(joined.status.unwrap()[0].status_code, 3);
-    lone.pass(2000);
-    let given = beat(&mut lone, joined.member_epoch, "in");
+    node.pass(2000);
+    let given = beat(&mut node, joined.member_epoch, "in");
     let all = TaskIds {
         subtopology_id: "0".into(),
         partitions: vec![0, 1],
@@ -117,7 +117,7 @@ fn tasks_are_assigned_once_internal_topics_are_created() {
         topics: Some(vec![of_changelog]),
         ..Default::default()
     };
-    let found = lone.request(on, 12, &metadata);
+    let found = node.request(on, 12, &metadata);
     assert_eq!(found.topics[0].partitions.len(), 2);
     let configs = DescribeConfigsRequest {
         resources: vec![describe_configs_request::DescribeConfigsResource {
@@ -127,13 +127,13 @@ fn tasks_are_assigned_once_internal_topics_are_created() {
         }],
         ..Default::default()
     };
-    let found = lone.request(on, 4, &configs);
+    let found = node.request(on, 4, &configs);
     let policy = found.results[0].configs[0].value.as_deref();
     assert_eq!(policy, Some("compact"));
 }
 
 /// Sets a key of the group; the error code.
-fn configure(lone: &mut Lone, key: &'static str, value: &'static str) -> i16 {
+fn configure(node: &mut TestNode, key: &'static str, value: &'static str) -> i16 {
     let config = incremental_alter_configs_request::AlterableConfig {
         name: key.into(),
         value: Some(value.into()),
@@ -147,9 +147,9 @@ fn configure(lone: &mut Lone, key: &'static str, value: &'static str) -> i16 {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 1, &request);
-    lone.pass(100);
+    let on = node.connect();
+    let response = node.request(on, 1, &request);
+    node.pass(100);
     response.responses[0].error_code
 }
 
@@ -165,7 +165,7 @@ const INVALID_CONFIG: i16 = 40;
 
 #[test]
 fn heartbeat_responses_reflect_broker_and_group_configs() {
-    let (mut lone, _) = start(
+    let (mut node, _) = start(
         "group.streams.assignors=sticky
 group.streams.heartbeat.interval.ms=6000
 group.streams.acceptable.recovery.lag=77
@@ -175,24 +175,24 @@ group.streams.num.standby.replicas=1
 group.streams.max.size=2
 ",
     );
-    let first = beat(&mut lone, 0, "in");
+    let first = beat(&mut node, 0, "in");
     assert_eq!(first.error_code, 0, "{first:?}");
     let response = [first.heartbeat_interval_ms, first.task_offset_interval_ms];
     assert_eq!((response, first.acceptable_recovery_lag), ([6000, 20_000], 77));
     assert!(statuses(&first).contains(&MISSING_TAGS), "{first:?}");
-    let second = beat_of(&mut lone, "n", 0, "in");
-    assert_eq!(beat_of(&mut lone, "o", 0, "in").error_code, FULL);
-    lone.pass(2000);
+    let second = beat_of(&mut node, "n", 0, "in");
+    assert_eq!(beat_of(&mut node, "o", 0, "in").error_code, FULL);
+    node.pass(2000);
     // Each stateful task is active on one member and has a standby on the other.
     let (mut copies, mut epochs) = (0, [first.member_epoch, second.member_epoch]);
     for _ in 0..4 {
         for (member, epoch) in ["m", "n"].into_iter().zip(&mut epochs) {
-            let response = beat_of(&mut lone, member, *epoch, "in");
+            let response = beat_of(&mut node, member, *epoch, "in");
             *epoch = response.member_epoch;
             let standby = response.standby_tasks.into_iter().flatten();
             copies += standby.map(|ids| ids.partitions.len()).sum::<usize>();
         }
-        lone.pass(100);
+        node.pass(100);
     }
     assert!(copies >= 2, "{copies}");
 
@@ -204,9 +204,9 @@ group.streams.max.size=2
         ("streams.assignor.name", "sticky"),
         ("streams.num.standby.replicas", "0"),
     ] {
-        assert_eq!(configure(&mut lone, key, value), 0, "{key}");
+        assert_eq!(configure(&mut node, key, value), 0, "{key}");
     }
-    let response = beat(&mut lone, epochs[0], "in");
+    let response = beat(&mut node, epochs[0], "in");
     let numbers = [response.heartbeat_interval_ms, response.task_offset_interval_ms];
     assert_eq!(
         (numbers, response.acceptable_recovery_lag),
@@ -217,48 +217,48 @@ group.streams.max.size=2
 
 #[test]
 fn a_silent_member_makes_room_after_the_session_timeout() {
-    let (mut lone, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
-    assert_eq!(beat(&mut lone, 0, "in").error_code, 0);
-    lone.pass(49_000);
-    assert_eq!(beat_of(&mut lone, "n", 0, "in").error_code, FULL);
-    lone.pass(2000);
+    let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
+    assert_eq!(beat(&mut node, 0, "in").error_code, 0);
+    node.pass(49_000);
+    assert_eq!(beat_of(&mut node, "n", 0, "in").error_code, FULL);
+    node.pass(2000);
     assert_eq!(
-        configure(&mut lone, "streams.session.timeout.ms", "46000"),
+        configure(&mut node, "streams.session.timeout.ms", "46000"),
         0
     );
-    assert_eq!(beat_of(&mut lone, "n", 0, "in").error_code, 0);
-    lone.pass(45_000);
-    assert_eq!(beat(&mut lone, 0, "in").error_code, FULL);
-    lone.pass(2000);
-    assert_eq!(beat(&mut lone, 0, "in").error_code, 0);
+    assert_eq!(beat_of(&mut node, "n", 0, "in").error_code, 0);
+    node.pass(45_000);
+    assert_eq!(beat(&mut node, 0, "in").error_code, FULL);
+    node.pass(2000);
+    assert_eq!(beat(&mut node, 0, "in").error_code, 0);
 }
 
 #[test]
 fn assignments_are_delayed_as_the_group_configs_specify() {
-    let (mut lone, _) = start("");
+    let (mut node, _) = start("");
     for (key, value) in [
         ("streams.initial.rebalance.delay.ms", "4000"),
         ("streams.assignment.interval.ms", "9000"),
     ] {
-        assert_eq!(configure(&mut lone, key, value), 0, "{key}");
+        assert_eq!(configure(&mut node, key, value), 0, "{key}");
     }
-    let first = beat(&mut lone, 0, "in");
-    lone.pass(3000);
-    let waits = beat(&mut lone, first.member_epoch, "in");
+    let first = beat(&mut node, 0, "in");
+    node.pass(3000);
+    let waits = beat(&mut node, first.member_epoch, "in");
     assert!(statuses(&waits).contains(&DELAYED), "{waits:?}");
-    lone.pass(2000);
-    let works = beat(&mut lone, waits.member_epoch, "in");
+    node.pass(2000);
+    let works = beat(&mut node, waits.member_epoch, "in");
     assert!(works.active_tasks.is_some_and(|tasks| !tasks.is_empty()));
-    let second = beat_of(&mut lone, "n", 0, "in");
+    let second = beat_of(&mut node, "n", 0, "in");
     assert!(statuses(&second).contains(&DELAYED), "{second:?}");
-    lone.pass(9000);
-    let second = beat_of(&mut lone, "n", second.member_epoch, "in");
+    node.pass(9000);
+    let second = beat_of(&mut node, "n", second.member_epoch, "in");
     assert!(!statuses(&second).contains(&DELAYED), "{second:?}");
 }
 
 #[test]
 fn a_group_sets_its_keys_within_the_brokers_bounds() {
-    let (mut lone, _) = start(
+    let (mut node, _) = start(
         "group.streams.min.assignment.interval.ms=10
 group.streams.max.assignment.interval.ms=2000
 group.streams.min.heartbeat.interval.ms=4000
@@ -311,11 +311,11 @@ group.share.max.record.lock.duration.ms=40000
         ),
     ] {
         assert_eq!(
-            good.map(|value| configure(&mut lone, key, value)),
+            good.map(|value| configure(&mut node, key, value)),
             [0; 2],
             "{key}"
         );
-        let refused = bad.map(|value| configure(&mut lone, key, value));
+        let refused = bad.map(|value| configure(&mut node, key, value));
         assert_eq!(refused, [INVALID_CONFIG; 2], "{key}");
     }
 }

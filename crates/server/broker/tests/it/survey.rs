@@ -13,7 +13,7 @@ use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, ControlType, NewRecord, marker_batch};
 
 use crate::keys::{create_at, register_other};
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 use crate::memory::{Producer, TOPIC, begin_transaction, create, make_coordinators};
 
 const KEYS: &str = "
@@ -42,7 +42,7 @@ fn batch(count: usize, timestamp: i64) -> Records {
     Records::Bytes(builder.build().to_bytes())
 }
 
-fn produce(lone: &mut Lone, count: usize, timestamp: i64) {
+fn produce(node: &mut TestNode, count: usize, timestamp: i64) {
     let request = ProduceRequest {
         acks: -1,
         timeout_ms: 1_000,
@@ -56,12 +56,12 @@ fn produce(lone: &mut Lone, count: usize, timestamp: i64) {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 9, &request);
+    let on = node.connect();
+    let response = node.request(on, 9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
-fn commit(lone: &mut Lone, topic: &'static str, committed_offset: i64) {
+fn commit(node: &mut TestNode, topic: &'static str, committed_offset: i64) {
     let partition = OffsetCommitRequestPartition {
         committed_offset,
         ..Default::default()
@@ -76,23 +76,23 @@ fn commit(lone: &mut Lone, topic: &'static str, committed_offset: i64) {
         }],
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 8, &request);
+    let on = node.connect();
+    let response = node.request(on, 8, &request);
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// Reads the metrics once a minute for so long.
-fn watch(lone: &mut Lone, seconds: u64) -> Arc<Survey> {
+fn watch(node: &mut TestNode, seconds: u64) -> Arc<Survey> {
     for _ in 0..seconds.div_ceil(60) {
-        lone.post(SurveyEvent::MetricsRequested);
-        lone.pass(1_000 * seconds.min(60));
+        node.post(SurveyEvent::MetricsRequested);
+        node.pass(1_000 * seconds.min(60));
     }
-    lone.parts.broker.surveyed.newest().unwrap()
+    node.parts.broker.surveyed.newest().unwrap()
 }
 
 /// Offset, lag, and lag in whole seconds, of the group's only partition.
-fn place(lone: &Lone, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
-    let places: Vec<_> = survey.places(lone.now).collect();
+fn place(node: &TestNode, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
+    let places: Vec<_> = survey.places(node.now).collect();
     let [place] = places[..] else {
         panic!("{places:?}");
     };
@@ -103,79 +103,79 @@ fn place(lone: &Lone, survey: &Survey) -> (i64, Option<i64>, Option<i64>) {
 
 #[test]
 fn a_group_is_behind_by_records_and_by_the_brokers_clock() {
-    let mut lone = two_records_behind("");
-    lone.pass(600_000);
-    assert!(lone.parts.broker.surveyed.newest().is_none(), "no scrape");
+    let mut node = two_records_behind("");
+    node.pass(600_000);
+    assert!(node.parts.broker.surveyed.newest().is_none(), "no scrape");
 
     // Records that predate the first survey are dated by their timestamps.
-    let survey = watch(&mut lone, 10);
-    assert_eq!(place(&lone, &survey), (1, Some(2), Some(610)));
+    let survey = watch(&mut node, 10);
+    assert_eq!(place(&node, &survey), (1, Some(2), Some(610)));
     assert_eq!(survey.groups[0].members, 0);
 
-    commit(&mut lone, TOPIC, 3);
-    let survey = watch(&mut lone, 10);
-    assert_eq!(place(&lone, &survey), (3, Some(0), Some(0)));
+    commit(&mut node, TOPIC, 3);
+    let survey = watch(&mut node, 10);
+    assert_eq!(place(&node, &survey), (3, Some(0), Some(0)));
 
     // Its producer's clock has stopped in 1970.
-    produce(&mut lone, 1, 1);
-    let survey = watch(&mut lone, 120);
-    let (_, lag, seconds) = place(&lone, &survey);
+    produce(&mut node, 1, 1);
+    let survey = watch(&mut node, 120);
+    let (_, lag, seconds) = place(&node, &survey);
     assert_eq!(lag, Some(1));
     assert!((115..=125).contains(&seconds.unwrap()), "{seconds:?}");
 }
 
-fn end_transaction(lone: &mut Lone, (id, producer): (Str, Producer), committed: bool) {
+fn end_transaction(node: &mut TestNode, (id, producer): (Str, Producer), committed: bool) {
     let request = EndTxnRequest {
         transactional_id: id,
         producer_id: producer.0,
         producer_epoch: producer.1,
         committed,
     };
-    let on = lone.connect();
-    assert_eq!(lone.request(on, 3, &request).error_code, 0);
+    let on = node.connect();
+    assert_eq!(node.request(on, 3, &request).error_code, 0);
 }
 
 #[test]
 fn markers_and_aborted_records_are_not_lag() {
-    let mut lone = two_records_behind("");
-    let on = lone.connect();
+    let mut node = two_records_behind("");
+    let on = node.connect();
     // Offset 3 is a record, and offset 4 is its marker.
-    let transaction = begin_transaction(&mut lone, on, 1);
-    end_transaction(&mut lone, transaction, true);
-    commit(&mut lone, TOPIC, 4);
-    let survey = watch(&mut lone, 600);
-    assert_eq!(place(&lone, &survey), (4, Some(0), Some(0)));
+    let transaction = begin_transaction(&mut node, on, 1);
+    end_transaction(&mut node, transaction, true);
+    commit(&mut node, TOPIC, 4);
+    let survey = watch(&mut node, 600);
+    assert_eq!(place(&node, &survey), (4, Some(0), Some(0)));
 
-    let transaction = begin_transaction(&mut lone, on, 2);
-    let survey = watch(&mut lone, 6);
-    let (_, lag, seconds) = place(&lone, &survey);
+    let transaction = begin_transaction(&mut node, on, 2);
+    let survey = watch(&mut node, 6);
+    let (_, lag, seconds) = place(&node, &survey);
     assert!(lag == Some(2) && seconds <= Some(11), "{lag:?} {seconds:?}");
-    end_transaction(&mut lone, transaction, false);
-    let survey = watch(&mut lone, 600);
-    assert_eq!(place(&lone, &survey), (4, Some(0), Some(0)));
+    end_transaction(&mut node, transaction, false);
+    let survey = watch(&mut node, 600);
+    assert_eq!(place(&node, &survey), (4, Some(0), Some(0)));
 
     // The time lag is the age of the new record, not that of the first marker.
-    produce(&mut lone, 1, 1);
-    let survey = watch(&mut lone, 60);
-    let (_, lag, seconds) = place(&lone, &survey);
+    produce(&mut node, 1, 1);
+    let survey = watch(&mut node, 60);
+    let (_, lag, seconds) = place(&node, &survey);
     assert_eq!(lag, Some(4));
     assert!((55..=65).contains(&seconds.unwrap()), "{seconds:?}");
 }
 
 #[test]
 fn an_offset_beyond_the_end_has_no_lag() {
-    let mut lone = two_records_behind("");
+    let mut node = two_records_behind("");
     for (offset, lag) in [(3, Some(0)), (4, None)] {
-        commit(&mut lone, TOPIC, offset);
-        let survey = watch(&mut lone, 10);
-        assert_eq!(place(&lone, &survey), (offset, lag, lag));
-        let is_beyond_end = survey.places(lone.now).any(|place| place.is_beyond_end);
+        commit(&mut node, TOPIC, offset);
+        let survey = watch(&mut node, 10);
+        assert_eq!(place(&node, &survey), (offset, lag, lag));
+        let is_beyond_end = survey.places(node.now).any(|place| place.is_beyond_end);
         assert_eq!(is_beyond_end, lag.is_none());
     }
 }
 
 /// Minutes ago and records of each sample that a client is told.
-fn history(lone: &mut Lone) -> Vec<(i16, i64)> {
+fn history(node: &mut TestNode) -> Vec<(i16, i64)> {
     let request = OffsetFetchRequest {
         groups: vec![offset_fetch_request::OffsetFetchRequestGroup {
             group_id: "g".into(),
@@ -185,30 +185,30 @@ fn history(lone: &mut Lone) -> Vec<(i16, i64)> {
         include_lag_history: true,
         ..Default::default()
     };
-    let on = lone.connect();
-    let response = lone.request(on, 10, &request);
+    let on = node.connect();
+    let response = node.request(on, 10, &request);
     let samples = response.groups[0].topics[0].lag_history.iter();
     samples.map(|s| (s.minutes_ago, s.records)).collect()
 }
 
-fn two_records_behind(keys: &str) -> Lone {
-    let mut lone = Lone::start(&format!("{KEYS}{keys}"));
-    let on = lone.connect();
-    create(&mut lone, on, TOPIC);
-    make_coordinators(&mut lone, on);
-    let now = lone.now.wall.0;
-    produce(&mut lone, 3, now);
-    commit(&mut lone, TOPIC, 1);
-    lone
+fn two_records_behind(keys: &str) -> TestNode {
+    let mut node = TestNode::start(&format!("{KEYS}{keys}"));
+    let on = node.connect();
+    create(&mut node, on, TOPIC);
+    make_coordinators(&mut node, on);
+    let now = node.now.wall.0;
+    produce(&mut node, 3, now);
+    commit(&mut node, TOPIC, 1);
+    node
 }
 
 #[test]
 fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
-    let mut lone = two_records_behind("console.listener=localhost:9080\n");
-    lone.pass(60 * 60_000);
-    commit(&mut lone, TOPIC, 3);
-    lone.pass(10 * 60_000);
-    let samples = history(&mut lone);
+    let mut node = two_records_behind("console.listener=localhost:9080\n");
+    node.pass(60 * 60_000);
+    commit(&mut node, TOPIC, 3);
+    node.pass(10 * 60_000);
+    let samples = history(&mut node);
     for ago in (1..=9).chain(11..=60) {
         let records = if ago < 10 { 0 } else { 2 };
         assert!(samples.contains(&(ago, records)), "{ago}: {samples:?}");
@@ -218,11 +218,11 @@ fn a_node_with_a_console_keeps_the_lag_of_the_last_hour() {
 
 #[test]
 fn a_node_without_a_console_keeps_the_lag_once_it_was_requested() {
-    let mut lone = two_records_behind("");
-    lone.pass(5 * 60_000);
-    assert_eq!(history(&mut lone), []);
-    lone.pass(3 * 60_000);
-    assert_eq!(history(&mut lone)[..3], [(3, 2), (2, 2), (1, 2)]);
+    let mut node = two_records_behind("");
+    node.pass(5 * 60_000);
+    assert_eq!(history(&mut node), []);
+    node.pass(3 * 60_000);
+    assert_eq!(history(&mut node)[..3], [(3, 2), (2, 2), (1, 2)]);
 }
 
 /// The other broker's responses about its partition.
@@ -289,15 +289,15 @@ fn far_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
 #[test]
 fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
     for leader in [far_marker, far_deleted] {
-        let mut lone = Lone::start(KEYS);
-        let on = lone.connect();
-        make_coordinators(&mut lone, on);
-        register_other(&mut lone, true);
-        create_at(&mut lone, FAR, 1, &[2]);
-        lone.peers = leader;
-        commit(&mut lone, FAR, FAR_END - 1);
-        let survey = watch(&mut lone, 12);
-        assert_eq!(place(&lone, &survey), (FAR_END - 1, Some(0), Some(0)));
+        let mut node = TestNode::start(KEYS);
+        let on = node.connect();
+        make_coordinators(&mut node, on);
+        register_other(&mut node, true);
+        create_at(&mut node, FAR, 1, &[2]);
+        node.peers = leader;
+        commit(&mut node, FAR, FAR_END - 1);
+        let survey = watch(&mut node, 12);
+        assert_eq!(place(&node, &survey), (FAR_END - 1, Some(0), Some(0)));
     }
 }
 
@@ -313,23 +313,23 @@ fn encode_response<R: Request>(body: &R::Response) -> Result<RawResponse, CallEr
 
 #[test]
 fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
-    let mut lone = Lone::start(KEYS);
-    let on = lone.connect();
-    make_coordinators(&mut lone, on);
-    register_other(&mut lone, true);
-    create_at(&mut lone, FAR, 1, &[2]);
-    lone.peers = far_leader;
-    commit(&mut lone, FAR, 30);
-    let survey = watch(&mut lone, 10);
-    let age = (lone.now.wall.0 - FAR_TIME) / 1_000;
-    let (offset, lag, seconds) = place(&lone, &survey);
+    let mut node = TestNode::start(KEYS);
+    let on = node.connect();
+    make_coordinators(&mut node, on);
+    register_other(&mut node, true);
+    create_at(&mut node, FAR, 1, &[2]);
+    node.peers = far_leader;
+    commit(&mut node, FAR, 30);
+    let survey = watch(&mut node, 10);
+    let age = (node.now.wall.0 - FAR_TIME) / 1_000;
+    let (offset, lag, seconds) = place(&node, &survey);
     assert_eq!((offset, lag), (30, Some(20)));
     assert!((age..=age + 1).contains(&seconds.unwrap()), "{seconds:?}");
 
-    lone.pass(200_000);
-    assert!(lone.parts.broker.surveyed.newest().is_none());
-    lone.forget();
-    lone.pass(200_000);
-    let mut calls = lone.calls.iter();
+    node.pass(200_000);
+    assert!(node.parts.broker.surveyed.newest().is_none());
+    node.forget();
+    node.pass(200_000);
+    let mut calls = node.calls.iter();
     assert!(calls.all(|(_, call)| call.lane != Lane::Survey));
 }

@@ -34,7 +34,7 @@ use crate::os::clock::Clock;
 use crate::os::limits::OpenFiles;
 use crate::os::socket::SocketOptions;
 use crate::os::thread;
-use crate::peers::{Calls, Home, LinkEvent};
+use crate::peers::{Calls, PeerContext, LinkEvent};
 use crate::tls::certificates::Certificates;
 
 /// A pattern that matches the posts to all mailboxes.
@@ -378,7 +378,7 @@ impl Edge {
     }
 }
 
-impl Home for Edge {
+impl PeerContext for Edge {
     fn on_response(&self, response: PeerResponse) {
         self.post(response.into_action());
     }

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio_rustls::TlsConnector;
 use tracing::{debug, info};
 
-use super::home::{Calls, Home, LinkEvent, Target};
+use super::context::{Calls, PeerContext, LinkEvent, Target};
 use crate::os::clock::{Clock, sleep_until};
 use crate::os::thread::try_spawn;
 use crate::tls::Tls;
@@ -26,20 +26,20 @@ use crate::tls::handshake::reason;
 /// Serves the calls to a peer until the connection is idle. Calls that arrive while it is closing go back to the
 /// dispatcher through `returned`.
 pub async fn serve(
-    home: Arc<dyn Home>,
+    context: Arc<dyn PeerContext>,
     returned: Calls,
     target: Target,
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
-    let options = target.2.link_options(home.client_id(target.2));
+    let options = target.2.link_options(context.client_id(target.2));
     let task = Task {
-        clock: home.clock(),
+        clock: context.clock(),
         link: Link::new(options, None),
         socket: Socket::None,
         login: None,
         is_logged: false,
         is_open: false,
-        home,
+        context,
         target,
     };
     task.run(&mut calls).await;
@@ -51,7 +51,7 @@ pub async fn serve(
 }
 
 struct Task {
-    home: Arc<dyn Home>,
+    context: Arc<dyn PeerContext>,
     clock: Clock,
     target: Target,
     link: Link<ReturnAddress>,
@@ -77,7 +77,7 @@ impl Task {
             tokio::select! {
                 call = calls.recv() => match call {
                     Some(call) => {
-                        self.home.count(self.target.2, LinkEvent::Request);
+                        self.context.count(self.target.2, LinkEvent::Request);
                         self.link.call(call.into_call(), self.clock.now().mono);
                     }
                     None => return,
@@ -101,14 +101,14 @@ impl Task {
                 Action::Connect => self.connect(),
                 Action::Opened(_) => {
                     (self.is_logged, self.is_open) = (true, true);
-                    self.home.count(self.target.2, LinkEvent::Opened);
+                    self.context.count(self.target.2, LinkEvent::Opened);
                 }
                 Action::LogIn(work) => self.log_in(work),
                 Action::Response(by, result) => {
                     if result.is_ok() {
-                        self.home.count(self.target.2, LinkEvent::Response);
+                        self.context.count(self.target.2, LinkEvent::Response);
                     }
-                    self.home.on_response(by.into_response(result));
+                    self.context.on_response(by.into_response(result));
                 }
                 Action::Close(Closed::Unused) => return false,
                 Action::Close(reason) => {
@@ -122,10 +122,10 @@ impl Task {
 
     fn connect(&mut self) {
         let (host, port, lane) = self.target.clone();
-        let options = self.home.socket_options(lane);
-        let tls = self.home.tls(lane);
+        let options = self.context.socket_options(lane);
+        let tls = self.context.tls(lane);
         // Certificates and logins may have changed since the last connection.
-        self.link.log_in_by(self.home.login(&host, lane));
+        self.link.log_in_by(self.context.login(&host, lane));
         self.socket = Socket::Opening(Box::pin(async move {
             let stream = options.connect(&host, port).await?;
             let Some(tls) = tls else {
@@ -150,7 +150,7 @@ impl Task {
         self.count_bytes();
         (self.socket, self.login) = (Socket::None, None);
         if std::mem::take(&mut self.is_open) {
-            self.home.count(self.target.2, LinkEvent::Closed);
+            self.context.count(self.target.2, LinkEvent::Closed);
         }
     }
 
@@ -158,7 +158,7 @@ impl Task {
         if let Socket::Open(open) = &mut self.socket {
             let moved = std::mem::take(&mut open.moved);
             for event in [LinkEvent::Received(moved.0), LinkEvent::Sent(moved.1)] {
-                self.home.count(self.target.2, event);
+                self.context.count(self.target.2, event);
             }
         }
     }

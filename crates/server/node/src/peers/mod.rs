@@ -1,7 +1,7 @@
 //! Requests to other nodes, with one task and one connection per address and lane. `milena_broker` chooses the requests
 //! and their lanes.
 
-mod home;
+mod context;
 mod link;
 
 use std::collections::HashMap;
@@ -11,20 +11,20 @@ use std::sync::Arc;
 use milena_broker::{PeerCall, CallError};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use home::Target;
+use context::Target;
 
-pub use home::{Calls, Home, LinkEvent};
+pub use context::{Calls, PeerContext, LinkEvent};
 
 /// Routes each call to its connection's task, starting the task if necessary.
 pub async fn dispatch(
-    home: Arc<dyn Home>,
+    context: Arc<dyn PeerContext>,
     mut calls: UnboundedReceiver<Option<PeerCall>>,
     returned: Calls,
 ) {
     let mut links: HashMap<Target, UnboundedSender<PeerCall>> = HashMap::new();
     while let Some(Some(call)) = calls.recv().await {
-        let Some((host, port)) = home.resolve(&call.to) else {
-            home.on_response(call.end(Err(CallError::Unknown)));
+        let Some((host, port)) = context.resolve(&call.to) else {
+            context.on_response(call.end(Err(CallError::Unknown)));
             continue;
         };
         let target = (host, port, call.lane);
@@ -32,12 +32,12 @@ pub async fn dispatch(
             Entry::Occupied(mut entry) => {
                 if let Err(refused) = entry.get().send(call) {
                     let target = entry.key().clone();
-                    entry.insert(open(&home, &returned, target, refused.0));
+                    entry.insert(open(&context, &returned, target, refused.0));
                 }
             }
             Entry::Vacant(entry) => {
                 let target = entry.key().clone();
-                entry.insert(open(&home, &returned, target, call));
+                entry.insert(open(&context, &returned, target, call));
             }
         }
         if links.len() > LINKS_BEFORE_SWEEP {
@@ -50,7 +50,7 @@ pub async fn dispatch(
 const LINKS_BEFORE_SWEEP: usize = 256;
 
 fn open(
-    home: &Arc<dyn Home>,
+    context: &Arc<dyn PeerContext>,
     returned: &Calls,
     target: Target,
     first: PeerCall,
@@ -58,7 +58,7 @@ fn open(
     let (sender, calls) = unbounded_channel();
     // This cannot fail, because the receiver moves into the task.
     sender.send(first).ok();
-    tokio::spawn(link::serve(home.clone(), returned.clone(), target, calls));
+    tokio::spawn(link::serve(context.clone(), returned.clone(), target, calls));
     sender
 }
 
@@ -85,12 +85,12 @@ mod tests {
 
     const BOUND: Duration = Duration::from_secs(20);
 
-    struct TestHome {
+    struct TestContext {
         clock: Clock,
         responses: Sender<PeerResponse>,
     }
 
-    impl Home for TestHome {
+    impl PeerContext for TestContext {
         fn on_response(&self, response: PeerResponse) {
             self.responses.send(response).ok();
         }
@@ -135,13 +135,13 @@ mod tests {
             let clock = Clock::start();
             let (sender, responses) = channel();
             let (calls, made) = unbounded_channel();
-            let home = Arc::new(TestHome {
+            let context = Arc::new(TestContext {
                 clock,
                 responses: sender,
             });
             let none: Vec<std::future::Ready<()>> = Vec::new();
             let thread =
-                crate::os::thread::tasks("peers", none, dispatch(home, made, calls.clone()));
+                crate::os::thread::tasks("peers", none, dispatch(context, made, calls.clone()));
             Channel {
                 clock,
                 calls,

@@ -68,20 +68,20 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     let ends = end_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let home = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
+    let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
     let client = Client::new(address, &start, clock, prng.next_u64());
     let mut entrance = Entrance {
         start,
-        home,
+        storage,
         client,
         clock,
         prng,
     };
-    let (member, controllers) = match entrance.home.member()? {
+    let (member, controllers) = match entrance.storage.member()? {
         Some(_) => entrance.come_back()?,
         None => entrance.come_in()?,
     };
-    let config = entrance.home.config(&member, &controllers);
+    let config = entrance.storage.config(&member, &controllers);
     let (config, warnings) = config.map_err(|error| error.to_string())?;
     for warning in warnings {
         warn!("{warning}");
@@ -97,7 +97,7 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
 
 struct Entrance {
     start: ZooKeeperStart,
-    home: NodeStorage,
+    storage: NodeStorage,
     client: Client,
     clock: Clock,
     prng: Prng,
@@ -107,8 +107,8 @@ impl Entrance {
     /// Rejoins a cluster whose identity is already on disk.
     fn come_back(&mut self) -> Result<(Member, Addresses), String> {
         let connected = self.client.connect(NEWS_MAX, 1);
-        self.home.host = self.own_host();
-        let member = self.home.member()?.expect("it was one before");
+        self.storage.host = self.own_host();
+        let member = self.storage.member()?.expect("it was one before");
         let registered = connected.and_then(|()| {
             let made = self.client.make_chroot();
             let made = made.map_err(MembershipError::from);
@@ -140,7 +140,7 @@ impl Entrance {
                 within.as_secs()
             )
         })?;
-        self.home.host = self.own_host();
+        self.storage.host = self.own_host();
         let begun = self.clock.now().mono;
         let mut last_logged = String::new();
         loop {
@@ -166,7 +166,7 @@ impl Entrance {
 
     fn try_to_come_in(&mut self, begun: Instant) -> Result<(Member, Addresses), MembershipError> {
         // If an old cluster's data is present, a missing path is a configuration error.
-        if !self.home.has_old_data().map_err(MembershipError::Refused)? {
+        if !self.storage.has_old_data().map_err(MembershipError::Refused)? {
             self.client.make_chroot()?;
             self.wait_for_restore(begun)?;
         }
@@ -174,9 +174,9 @@ impl Entrance {
         // A node that was merely restarted returns before its session would have expired.
         let replaces_left = now.mono.since(begun) > self.start.session_timeout;
         let entered = self
-            .home
+            .storage
             .enter(&mut self.client, replaces_left, &mut self.prng, now)?;
-        if let Some(taken) = self.home.taken_over.take() {
+        if let Some(taken) = self.storage.taken_over.take() {
             let seconds = self.clock.now().mono.since(now.mono).as_secs_f64();
             let left_out = if taken.left_out.is_empty() {
                 String::new()

@@ -9,8 +9,8 @@ use crate::harness::*;
 
 #[test]
 fn appended_records_can_be_read_and_survive_a_clean_stop() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for index in 0..50 {
         let appended = append(&mut log, batch(3, 100, 1_000 + index));
         assert_eq!(appended.first, Offset(index * 3));
@@ -27,7 +27,7 @@ fn appended_records_can_be_read_and_survive_a_clean_stop() {
     assert!(reader.segment_count() > 1);
     let closed = log.close_cleanly(at(2_000)).expect("it closes");
     assert_eq!(closed.recovery_point, Offset(150));
-    let (log, opened) = home.open(OpenHints::NEW);
+    let (log, opened) = fixture.open(OpenHints::NEW);
     assert_eq!(opened.recovered_segments, 0);
     assert_eq!((log.log_start(), log.log_end()), (Offset(0), Offset(150)));
     assert_eq!(read(&log.reader(), 77, 1, log.log_end()), [75]);
@@ -36,8 +36,8 @@ fn appended_records_can_be_read_and_survive_a_clean_stop() {
 #[test]
 fn a_new_leader_epoch_is_written_only_with_its_first_record() {
     for records in [0, 1] {
-        let home = Home::new(small());
-        let mut log = home.open_new();
+        let fixture = LogFixture::new(small());
+        let mut log = fixture.open_new();
         log.assign_epoch_start(Epoch(0), Offset(0));
         (0..records).for_each(|_| drop(append(&mut log, batch(1, 10, 500))));
         let closed = log.close_cleanly(at(600)).expect("it closes");
@@ -46,38 +46,38 @@ fn a_new_leader_epoch_is_written_only_with_its_first_record() {
             recovery_point: closed.recovery_point,
             ..OpenHints::NEW
         };
-        let (mut log, _) = home.open(hints);
+        let (mut log, _) = fixture.open(hints);
         log.assign_epoch_start(Epoch(1), log.log_end());
         assert!(!log.is_dirty(), "{records} records");
         let next = batch(1, 10, 700);
         try_append(&mut log, next, 1, AppendOrigin::Client).expect("it is taken");
         log.close_cleanly(at(800)).expect("it closes");
-        let written = home.bytes("leader-epoch-checkpoint");
+        let written = fixture.bytes("leader-epoch-checkpoint");
         assert!(written.ends_with(format!("1 {records}\n").as_bytes()));
     }
 }
 
 #[test]
 fn a_log_has_no_segment_files_until_its_first_record() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     log.assign_epoch_start(Epoch(0), Offset(0));
     assert_eq!(read(&log.reader(), 0, 100, log.log_end()), []);
     assert_eq!(log.roll(at(1)).expect("nothing to close").map(drop), None);
     log.close_cleanly(at(2)).expect("it closes");
-    assert_eq!(home.file_names(), [""; 0]);
-    let (mut log, opened) = home.open_after_crash(Offset(0), Offset(0));
+    assert_eq!(fixture.file_names(), [""; 0]);
+    let (mut log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
     assert!(!opened.created && opened.recovered_segments == 0);
     append(&mut log, batch(1, 10, 500));
     let base = "00000000000000000000";
     let names = ["index", "log", "timeindex"].map(|kind| format!("{base}.{kind}"));
-    assert_eq!(home.file_names(), names);
+    assert_eq!(fixture.file_names(), names);
 }
 
 #[test]
 fn a_read_stops_at_its_bound_and_returns_at_least_one_whole_batch() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for _ in 0..10 {
         append(&mut log, batch(2, 300, 1_000));
     }
@@ -100,8 +100,8 @@ fn a_read_stops_at_its_bound_and_returns_at_least_one_whole_batch() {
 
 #[test]
 fn a_repeated_batch_is_not_appended_and_a_sequence_gap_is_refused() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     append(&mut log, producer_batch(9, 0, 0, 5, false));
     append(&mut log, producer_batch(9, 0, 5, 5, false));
     let again = append(&mut log, producer_batch(9, 0, 0, 5, false));
@@ -119,7 +119,7 @@ fn a_repeated_batch_is_not_appended_and_a_sequence_gap_is_refused() {
     };
     assert_eq!(code, ErrorCode::OutOfOrderSequenceNumber);
     log.close_cleanly(at(2_000)).expect("it closes");
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     let again = append(&mut log, producer_batch(9, 0, 5, 5, false));
     assert!(again.duplicate, "the snapshot remembers the last batch");
     let again = append(&mut log, producer_batch(9, 0, 0, 5, false));
@@ -134,8 +134,8 @@ fn a_repeated_batch_is_not_appended_and_a_sequence_gap_is_refused() {
 
 #[test]
 fn an_aborted_transaction_is_found_even_after_a_crash() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     append(&mut log, producer_batch(1, 0, 0, 4, true));
     append(&mut log, producer_batch(2, 0, 0, 2, true));
     let reader = log.reader();
@@ -155,11 +155,11 @@ fn an_aborted_transaction_is_found_even_after_a_crash() {
         (1, Offset(0), Offset(6))
     );
     assert_eq!(txn.last_stable_offset, Offset(4));
-    let index = home.bytes("00000000000000000000.txnindex");
+    let index = fixture.bytes("00000000000000000000.txnindex");
     drop(log);
-    let (log, opened) = home.open_after_crash(Offset(0), Offset(0));
+    let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!(opened.recovered_segments, 1);
-    assert_eq!(home.bytes("00000000000000000000.txnindex"), index);
+    assert_eq!(fixture.bytes("00000000000000000000.txnindex"), index);
     let reader = log.reader();
     assert_eq!(
         reader.first_unstable_offset(),
@@ -177,21 +177,21 @@ fn an_aborted_transaction_is_found_even_after_a_crash() {
 
 #[test]
 fn an_incomplete_last_batch_is_removed_after_a_crash() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for _ in 0..5 {
         append(&mut log, batch(1, 50, 1_000));
     }
     drop(log);
-    let path = home.dir().join("00000000000000000000.log");
+    let path = fixture.dir().join("00000000000000000000.log");
     let whole = std::fs::read(&path).expect("the log file");
     for cut in 1..whole.len() {
         std::fs::write(&path, &whole[..cut]).expect("a shorter log file");
-        let (log, _) = home.open_after_crash(Offset(0), Offset(0));
+        let (log, _) = fixture.open_after_crash(Offset(0), Offset(0));
         let batch_bytes = whole.len() / 5;
         assert_eq!(log.log_end(), Offset((cut / batch_bytes) as i64), "{cut}");
         assert_eq!(
-            home.bytes("00000000000000000000.log").len() % batch_bytes,
+            fixture.bytes("00000000000000000000.log").len() % batch_bytes,
             0
         );
     }
@@ -199,46 +199,46 @@ fn an_incomplete_last_batch_is_removed_after_a_crash() {
 
 #[test]
 fn a_damaged_batch_above_the_recovery_point_ends_the_log() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for _ in 0..4 {
         append(&mut log, batch(1, 50, 1_000));
     }
     drop(log);
-    let path = home.dir().join("00000000000000000000.log");
+    let path = fixture.dir().join("00000000000000000000.log");
     let mut bytes = std::fs::read(&path).expect("the log file");
     let third = bytes.len() / 2 + 70;
     bytes[third] ^= 1;
     std::fs::write(&path, &bytes).expect("the damaged file");
-    let (log, opened) = home.open_after_crash(Offset(0), Offset(0));
+    let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!(log.log_end(), Offset(2));
     assert_eq!(opened.truncated_bytes, bytes.len() as u64 / 2);
 }
 
 #[test]
 fn a_lost_index_is_rebuilt_with_the_same_bytes() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for index in 0..200 {
         append(&mut log, batch(1, 100, 1_000 + index));
     }
     log.close_cleanly(at(2_000)).expect("it closes");
     for kind in ["index", "timeindex"] {
         let name = format!("00000000000000000000.{kind}");
-        let before = home.bytes(&name);
+        let before = fixture.bytes(&name);
         assert!(!before.is_empty());
-        std::fs::remove_file(home.dir().join("00000000000000000000.index")).expect("removed");
-        let (log, opened) = home.open(OpenHints::NEW);
+        std::fs::remove_file(fixture.dir().join("00000000000000000000.index")).expect("removed");
+        let (log, opened) = fixture.open(OpenHints::NEW);
         assert_eq!(opened.recovered_segments, 1);
         log.close_cleanly(at(2_000)).expect("it closes");
-        assert_eq!(home.bytes(&name), before, "{name}");
+        assert_eq!(fixture.bytes(&name), before, "{name}");
     }
 }
 
 #[test]
 fn a_timestamp_finds_the_first_record_that_is_not_older() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for index in 0..100 {
         append(&mut log, batch(3, 200, index * 10));
     }
@@ -266,11 +266,11 @@ fn a_timestamp_finds_the_first_record_that_is_not_older() {
 
 #[test]
 fn retention_deletes_the_oldest_segments_as_a_whole() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         retention_bytes: Some(40_000),
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     for _ in 0..100 {
         append(&mut log, batch(1, 1_000, 900));
     }
@@ -285,7 +285,7 @@ fn retention_deletes_the_oldest_segments_as_a_whole() {
     assert!(log.size_bytes() >= 40_000);
     assert_eq!(log.log_start(), log.first_segment_base());
     assert!(
-        home.file_names()
+        fixture.file_names()
             .iter()
             .any(|name| name.ends_with(".deleted"))
     );
@@ -296,11 +296,11 @@ fn retention_deletes_the_oldest_segments_as_a_whole() {
 
 #[test]
 fn retention_by_age_also_closes_an_old_active_segment() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     append(&mut log, batch(1, 10, 500));
     assert_eq!(log.retention(at(600), Offset(1)).expect("runs").segments, 0);
     let done = log.retention(at(601), Offset(1)).expect("retention runs");
@@ -312,14 +312,14 @@ fn retention_by_age_also_closes_an_old_active_segment() {
 
 #[test]
 fn timestamps_in_the_future_do_not_stop_retention() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     let (written, future) = (1_000_000, 5_000_000);
     append(&mut log, batch(1, 10, future));
-    let path = home.dir().join(format!("{:020}.log", 0));
+    let path = fixture.dir().join(format!("{:020}.log", 0));
     let file = std::fs::File::options().write(true).open(path);
     let modified = std::time::UNIX_EPOCH + std::time::Duration::from_millis(written);
     let set = file.and_then(|file| file.set_modified(modified));
@@ -336,11 +336,11 @@ fn timestamps_in_the_future_do_not_stop_retention() {
 
 #[test]
 fn a_record_that_arrives_during_a_retention_check_is_not_reported() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         retention_ms: Some(100),
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     append(&mut log, batch(1, 10, 1_000_300));
     let kept = log.retention(at(1_000_000), Offset(1));
     assert_eq!(kept.expect("retention runs").from_future, None);
@@ -348,8 +348,8 @@ fn a_record_that_arrives_during_a_retention_check_is_not_reported() {
 
 #[test]
 fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     for sequence in 0..100 {
         append(&mut log, producer_batch(3, 0, sequence, 1, false));
     }
@@ -376,8 +376,8 @@ fn truncation_makes_slices_invalid_and_forgets_removed_batches() {
 /// Only snapshots above the log start offset stay, as in `ProducerStateManager.truncateAndReload`.
 #[test]
 fn truncation_forgets_producers_below_the_log_start_offset() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     append(&mut log, producer_batch(3, 0, 0, 1, true));
     log.roll(at(1_000)).expect("it rolls");
     append(&mut log, producer_batch(4, 0, 0, 1, false));
@@ -396,11 +396,11 @@ fn truncation_forgets_producers_below_the_log_start_offset() {
 
 #[test]
 fn a_flush_raises_the_recovery_point_unless_the_log_was_truncated_meanwhile() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         flush_messages: 1,
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     assert!(append(&mut log, batch(1, 10, 500)).flush_due);
     let flush = log
         .start_flush()
@@ -424,11 +424,11 @@ fn a_flush_raises_the_recovery_point_unless_the_log_was_truncated_meanwhile() {
 
 #[test]
 fn log_append_time_replaces_the_timestamps_of_the_records() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         log_append_time: true,
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     let appended = append(&mut log, batch(2, 10, 5));
     assert_eq!(appended.log_append_time, Timestamp(1_000));
     assert_eq!(
@@ -446,43 +446,43 @@ fn log_append_time_replaces_the_timestamps_of_the_records() {
 
 #[test]
 fn a_preallocated_segment_is_full_of_zeros_until_it_is_closed() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         preallocate: true,
         ..small()
     });
-    let lens = |home: &Home| {
-        let logs = home
+    let lens = |fixture: &LogFixture| {
+        let logs = fixture
             .file_names()
             .into_iter()
             .filter(|name| name.ends_with(".log"));
-        logs.map(|name| home.bytes(&name).len()).collect::<Vec<_>>()
+        logs.map(|name| fixture.bytes(&name).len()).collect::<Vec<_>>()
     };
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     for _ in 0..5 {
         let appended =
             log.append_as_leader(batch(5, 1_000, 1), Epoch(0), AppendOrigin::Client, at(1));
         appended.expect("it is appended");
     }
-    let sizes = lens(&home);
+    let sizes = lens(&fixture);
     assert_eq!(sizes.last(), Some(&(16 * 1024)));
     assert!(sizes.len() == 2 && sizes[0] < 16 * 1024, "{sizes:?}");
     // A crash leaves the zeros. Recovery removes them, and all appended records are still there.
     drop(log);
-    let (log, opened) = home.open_after_crash(Offset(0), Offset(0));
+    let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!((log.log_end(), opened.recovered_segments), (Offset(25), 2));
-    let before = lens(&home);
+    let before = lens(&fixture);
     log.close_cleanly(at(2)).expect("it closes");
-    assert_eq!(lens(&home), before);
+    assert_eq!(lens(&fixture), before);
     assert!(before.iter().all(|len| *len < 16 * 1024), "{before:?}");
     // A clean stop removes the zeros, too.
-    let mut log = home
+    let mut log = fixture
         .open(OpenHints {
             recovery_point: Offset(25),
             ..OpenHints::NEW
         })
         .0;
     log.roll(at(3)).expect("it rolls");
-    assert_eq!(lens(&home).last(), Some(&(16 * 1024)));
+    assert_eq!(lens(&fixture).last(), Some(&(16 * 1024)));
     log.close_cleanly(at(4)).expect("it closes");
-    assert_eq!(lens(&home).last(), Some(&0));
+    assert_eq!(lens(&fixture).last(), Some(&0));
 }

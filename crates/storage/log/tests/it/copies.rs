@@ -7,8 +7,8 @@ use milena_records::check_replicated;
 use crate::harness::*;
 
 /// A log with batches from 0 to 5, 6 to 9 and 10 to 11. All records before 8 are deleted.
-fn with_start_within(home: &Home) -> Log {
-    let mut log = home.open_new();
+fn with_start_within(fixture: &LogFixture) -> Log {
+    let mut log = fixture.open_new();
     append(&mut log, batch(6, 10, 500));
     append(&mut log, producer_batch(3, 0, 0, 4, false));
     append(&mut log, producer_batch(3, 0, 4, 2, false));
@@ -29,9 +29,9 @@ fn copy_rest(log: &Log, copy: &mut Log) {
 
 #[test]
 fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
-    let home = Home::new(small());
-    let log = with_start_within(&home);
-    let copied = Home::new(small());
+    let fixture = LogFixture::new(small());
+    let log = with_start_within(&fixture);
+    let copied = LogFixture::new(small());
     let mut copy = copied.open_new();
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
         .expect("the log restarts at the offset");
@@ -43,7 +43,7 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
     assert_eq!(epoch_end(&copy), epoch_end(&log));
     let name = "00000000000000000006.log";
     assert!(
-        copied.bytes(name) == home.bytes("00000000000000000000.log")[batch(6, 10, 500).len()..]
+        copied.bytes(name) == fixture.bytes("00000000000000000000.log")[batch(6, 10, 500).len()..]
     );
     drop(copy);
     // The checkpoints may be from before the first batch, or from before the copy began.
@@ -57,9 +57,9 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
 
 #[test]
 fn a_copy_that_crashed_before_its_first_batch_keeps_its_log_start_offset() {
-    let home = Home::new(small());
-    let log = with_start_within(&home);
-    let copied = Home::new(small());
+    let fixture = LogFixture::new(small());
+    let log = with_start_within(&fixture);
+    let copied = LogFixture::new(small());
     let mut copy = copied.open_new();
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
         .expect("the log restarts at the offset");

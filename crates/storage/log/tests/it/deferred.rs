@@ -44,9 +44,9 @@ fn a_log_is_recovered_flushed_and_closed_as_often_as_necessary() {
             segment_bytes,
             ..small()
         };
-        let home = Home::simulated(&disk, options);
-        home.disk.sync_dir("/".as_ref()).unwrap();
-        let mut log = home.open_new();
+        let fixture = LogFixture::simulated(&disk, options);
+        fixture.disk.sync_dir("/".as_ref()).unwrap();
+        let mut log = fixture.open_new();
         append_up_to(&mut log, 5);
         log.flush(at(0).mono).unwrap();
         append_up_to(&mut log, 70);
@@ -58,7 +58,7 @@ fn a_log_is_recovered_flushed_and_closed_as_often_as_necessary() {
             assert!(!closed.is_complete);
             disk.power_cut_losing_all();
             fill_disk(&disk);
-            log = home.open_after_crash(closed.recovery_point, Offset(0)).0;
+            log = fixture.open_after_crash(closed.recovery_point, Offset(0)).0;
             check_records(&log, 70);
         }
         log.flush(at(0).mono).unwrap();
@@ -68,20 +68,20 @@ fn a_log_is_recovered_flushed_and_closed_as_often_as_necessary() {
         assert!(!log.has_deferred_writes());
         log.close_cleanly(at(0)).unwrap();
         disk.power_cut_losing_all();
-        check_records(&home.open(OpenHints::NEW).0, 70);
+        check_records(&fixture.open(OpenHints::NEW).0, 70);
     }
 }
 
 #[test]
 fn a_producer_is_known_although_its_snapshot_did_not_fit() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append(&mut log, producer_batch(1, 0, 0, 3, true));
     disk.fail(Op::Write, ".snapshot", ErrorKind::StorageFull, u32::MAX);
     let closed = log.close_unsynced().unwrap().closed;
     assert!(!closed.is_complete);
-    let mut log = home.open_after_crash(closed.recovery_point, Offset(0)).0;
+    let mut log = fixture.open_after_crash(closed.recovery_point, Offset(0)).0;
     assert_eq!(log.reader().first_unstable_offset(), Some(Offset(0)));
     assert!(append(&mut log, producer_batch(1, 0, 0, 3, true)).duplicate);
     assert!(log.close_cleanly(at(0)).unwrap_err().is_full());
@@ -90,8 +90,8 @@ fn a_producer_is_known_although_its_snapshot_did_not_fit() {
 #[test]
 fn retention_empties_a_log() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append_up_to(&mut log, 30);
     fill_disk(&disk);
     let later = at(30 * 24 * 3_600_000);
@@ -109,8 +109,8 @@ fn retention_empties_a_log() {
 fn a_truncated_log_gets_no_record_before_its_leader_epochs_are_written() {
     for end in [1, 5, 15, 19] {
         let disk = SimDisk::new(1);
-        let home = Home::simulated(&disk, small());
-        let mut log = home.open_new();
+        let fixture = LogFixture::simulated(&disk, small());
+        let mut log = fixture.open_new();
         append_up_to(&mut log, 8);
         log.flush(at(0).mono).unwrap();
         append_up_to(&mut log, 20);
@@ -121,24 +121,24 @@ fn a_truncated_log_gets_no_record_before_its_leader_epochs_are_written() {
         disk.heal();
         append_up_to(&mut log, 40);
         log.close_cleanly(at(0)).unwrap();
-        check_records(&home.open(OpenHints::NEW).0, 40);
+        check_records(&fixture.open(OpenHints::NEW).0, 40);
     }
 }
 
 #[test]
 fn an_index_below_the_recovery_point_is_rebuilt_completely_or_not_at_all() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append_up_to(&mut log, 40);
     log.close_cleanly(at(0)).unwrap();
-    let index = home.dir().join("00000000000000000000.timeindex");
-    home.disk.remove_file(&index).unwrap();
+    let index = fixture.dir().join("00000000000000000000.timeindex");
+    fixture.disk.remove_file(&index).unwrap();
     fill_disk(&disk);
-    let (shared, options) = (home.disk.clone(), home.options.clone());
+    let (shared, options) = (fixture.disk.clone(), fixture.options.clone());
     let opened = Log::open(
         shared,
-        &home.dir(),
+        &fixture.dir(),
         partition(),
         options,
         OpenHints::NEW,
@@ -146,14 +146,14 @@ fn an_index_below_the_recovery_point_is_rebuilt_completely_or_not_at_all() {
     );
     assert!(opened.unwrap_err().is_full());
     disk.heal();
-    check_records(&home.open(OpenHints::NEW).0, 40);
+    check_records(&fixture.open(OpenHints::NEW).0, 40);
 }
 
 #[test]
 fn the_snapshot_that_retention_skips_makes_no_difference_after_a_restart() {
     for is_full in [false, true] {
         let disk = SimDisk::new(1);
-        let home = Home::simulated(&disk, small());
+        let home = LogFixture::simulated(&disk, small());
         let mut log = home.open_new();
         append(&mut log, producer_batch(1, 0, 0, 3, false));
         if is_full {

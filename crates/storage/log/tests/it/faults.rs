@@ -14,15 +14,15 @@ fn is_full(error: &AppendError) -> bool {
 }
 
 /// Checks that all records of the log can be read, and that its files hold nothing else.
-fn check_whole(home: &Home, log: &Log) {
+fn check_whole(fixture: &LogFixture, log: &Log) {
     let reader = log.reader();
     for offset in log.log_start().0..log.log_end().0 {
         let found = read(&reader, offset, 0, log.log_end());
         assert_eq!(found.len(), 1, "at {offset}");
     }
     for (base, size) in reader.segment_sizes() {
-        let path = home.dir().join(format!("{:020}.log", base.0));
-        let stat = home
+        let path = fixture.dir().join(format!("{:020}.log", base.0));
+        let stat = fixture
             .disk
             .stat(&path)
             .expect("it can be asked")
@@ -35,14 +35,14 @@ fn check_whole(home: &Home, log: &Log) {
 fn a_full_disk_refuses_appends_until_there_is_space() {
     for quota in (6_000..6_200).step_by(7) {
         let disk = SimDisk::new(quota);
-        let home = Home::simulated(
+        let fixture = LogFixture::simulated(
             &disk,
             LogOptions {
                 segment_bytes: 2_000,
                 ..small()
             },
         );
-        let mut log = home.open_new();
+        let mut log = fixture.open_new();
         disk.set_quota(Some(quota));
         let mut appended = 0;
         let error = loop {
@@ -59,19 +59,19 @@ fn a_full_disk_refuses_appends_until_there_is_space() {
         };
         assert!(is_full(&error), "{error}");
         assert_eq!(log.log_end(), Offset(appended));
-        check_whole(&home, &log);
+        check_whole(&fixture, &log);
         let again = try_append(&mut log, batch(1, 60, 500), 30, AppendOrigin::Client);
         assert!(is_full(&again.expect_err("still full")));
         disk.set_quota(None);
         let next = try_append(&mut log, batch(1, 60, 500), 31, AppendOrigin::Client);
         assert_eq!(next.expect("there is room").first, Offset(appended));
-        check_whole(&home, &log);
+        check_whole(&fixture, &log);
         let end = log.log_end();
         drop(log);
         disk.kill();
-        let (log, opened) = home.open_after_crash(Offset(0), Offset(0));
+        let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
         assert_eq!((log.log_end(), opened.truncated_bytes), (end, 0));
-        check_whole(&home, &log);
+        check_whole(&fixture, &log);
     }
 }
 
@@ -79,8 +79,8 @@ fn a_full_disk_refuses_appends_until_there_is_space() {
 fn an_abort_marker_that_does_not_fit_leaves_no_index_entry() {
     for op in [Op::Write, Op::Open] {
         let disk = SimDisk::new(1);
-        let home = Home::simulated(&disk, small());
-        let mut log = home.open_new();
+        let fixture = LogFixture::simulated(&disk, small());
+        let mut log = fixture.open_new();
         append(&mut log, producer_batch(1, 0, 0, 2, true));
         disk.fail(op, ".txnindex", ErrorKind::StorageFull, 1);
         let refused = try_append(&mut log, marker(1, 0, false), 0, AppendOrigin::Coordinator);
@@ -106,8 +106,8 @@ fn an_abort_marker_that_does_not_fit_leaves_no_index_entry() {
 #[test]
 fn a_log_accepts_no_records_after_a_failed_write() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     disk.fail(Op::Write, ".log", ErrorKind::Other, 1);
     for attempt in 0..3 {
@@ -130,8 +130,8 @@ fn a_log_accepts_no_records_after_a_failed_write() {
 #[test]
 fn a_failed_sync_never_raises_the_recovery_point() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     let flush = log
         .start_flush()
@@ -150,8 +150,8 @@ fn a_failure_while_a_segment_is_opened_leaves_the_old_log_or_the_new_one() {
     for op in [Op::Open, Op::Write, Op::SetLen, Op::Stat, Op::RemoveFile] {
         for kind in [ErrorKind::StorageFull, ErrorKind::Other] {
             let disk = SimDisk::new(1);
-            let home = Home::simulated(&disk, small());
-            let mut log = home.open_new();
+            let fixture = LogFixture::simulated(&disk, small());
+            let mut log = fixture.open_new();
             append(&mut log, producer_batch(1, 0, 0, 3, false));
             disk.fail_next(op, kind);
             let rolled = log.roll(at(1_000));
@@ -168,9 +168,9 @@ fn a_failure_while_a_segment_is_opened_leaves_the_old_log_or_the_new_one() {
             let end = log.log_end();
             drop(log);
             disk.kill();
-            let (log, _) = home.open_after_crash(Offset(0), Offset(0));
+            let (log, _) = fixture.open_after_crash(Offset(0), Offset(0));
             assert_eq!(log.log_end(), end, "{op:?} {kind:?}");
-            check_whole(&home, &log);
+            check_whole(&fixture, &log);
         }
     }
 }
@@ -178,8 +178,8 @@ fn a_failure_while_a_segment_is_opened_leaves_the_old_log_or_the_new_one() {
 #[test]
 fn a_flush_of_a_deleted_partition_succeeds() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     log.assign_epoch_start(Epoch(3), Offset(1));
     let flush = log
@@ -187,16 +187,16 @@ fn a_flush_of_a_deleted_partition_succeeds() {
         .expect("it starts")
         .expect("there is something");
     drop(log);
-    let away = home.dir().with_file_name("t-0.0123-delete");
-    home.disk.rename(&home.dir(), &away).expect("it is renamed");
+    let away = fixture.dir().with_file_name("t-0.0123-delete");
+    fixture.disk.rename(&fixture.dir(), &away).expect("it is renamed");
     flush.run().expect("nothing of it need last");
 }
 
 #[test]
 fn an_emptied_log_keeps_its_last_epoch_after_a_crash() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     try_append(&mut log, batch(3, 60, 500), 4, AppendOrigin::Client).expect("it is appended");
     log.roll(at(1_000)).expect("it rolls");
     assert!(log.advance_log_start(&DeletionRequest(Offset(3))));
@@ -206,7 +206,7 @@ fn an_emptied_log_keeps_its_last_epoch_after_a_crash() {
         log.flush(at(2_000).mono).expect("it is flushed");
         drop(log);
         disk.kill();
-        (log, _) = home.open_after_crash(Offset(3), Offset(3));
+        (log, _) = fixture.open_after_crash(Offset(3), Offset(3));
         assert_eq!(log.reader().latest_epoch(), Some(Epoch(4)));
     }
 }

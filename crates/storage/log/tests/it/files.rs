@@ -63,8 +63,8 @@ fn a_file_is_synced_before_it_is_closed_to_open_another() {
 fn each_closed_segment_is_synced_once_even_with_many_waiting_flushes() {
     let syncs = |segments: u64| {
         let disk = SimDisk::new(1);
-        let home = Home::simulated(&disk, small());
-        let mut log = home.open_new();
+        let fixture = LogFixture::simulated(&disk, small());
+        let mut log = fixture.open_new();
         let mut waiting = Vec::new();
         for _ in 0..segments {
             append(&mut log, batch(1, 60, 500));
@@ -86,8 +86,8 @@ fn each_closed_segment_is_synced_once_even_with_many_waiting_flushes() {
 #[test]
 fn a_log_survives_a_lack_of_files_or_memory() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::simulated(&disk, small());
+    let mut log = fixture.open_new();
     append(&mut log, batch(1, 60, 500));
     log.close_idle_files();
     for op in [Op::Open, Op::Write] {

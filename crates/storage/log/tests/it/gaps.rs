@@ -24,8 +24,8 @@ fn keyed(key: u64) -> ValidBatch {
 }
 
 /// A compacted log with gaps between its segments.
-fn with_gaps(home: &Home) -> Log {
-    let mut log = home.open_new();
+fn with_gaps(fixture: &LogFixture) -> Log {
+    let mut log = fixture.open_new();
     for index in 0..100 {
         append(&mut log, keyed(index % 7));
     }
@@ -35,48 +35,48 @@ fn with_gaps(home: &Home) -> Log {
 
 #[test]
 fn recovery_keeps_all_segments_of_a_compacted_log() {
-    let mut home = Home::new(compacted());
-    let end = with_gaps(&home).log_end();
-    home.options.cleanup = DELETE;
+    let mut fixture = LogFixture::new(compacted());
+    let end = with_gaps(&fixture).log_end();
+    fixture.options.cleanup = DELETE;
     // The checkpoint does not matter, nor whether it exists.
     for recovery_point in [0, 50] {
-        let (log, opened) = home.open_after_crash(Offset(recovery_point), Offset(0));
+        let (log, opened) = fixture.open_after_crash(Offset(recovery_point), Offset(0));
         assert_eq!((log.log_end(), opened.dropped_segments), (end, 0));
     }
 }
 
 #[test]
 fn recovery_keeps_all_segments_that_apache_kafka_has_compacted() {
-    let mut home = Home::new(compacted());
-    let end = with_gaps(&home).log_end();
-    home.options.cleanup = DELETE;
-    let names = home.file_names();
+    let mut fixture = LogFixture::new(compacted());
+    let end = with_gaps(&fixture).log_end();
+    fixture.options.cleanup = DELETE;
+    let names = fixture.file_names();
     let is_orphan = |name: &&String| {
         let base = name.strip_suffix(".txnindex");
         base.is_some_and(|base| !names.contains(&format!("{base}.log")))
     };
     let notes = names.iter().filter(is_orphan);
     // Apache Kafka removes an index without a log file when it opens the directory.
-    notes.for_each(|name| std::fs::remove_file(home.dir().join(name)).expect("it goes"));
-    let (mut log, opened) = home.open_after_crash(Offset(0), Offset(0));
+    notes.for_each(|name| std::fs::remove_file(fixture.dir().join(name)).expect("it goes"));
+    let (mut log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!((log.log_end(), opened.dropped_segments), (end, 0));
     // From the next segment on, a missing batch is noticed again.
     log.roll(at(1_000)).expect("it rolls");
     drop(log);
-    let (log, _) = home.open_after_crash(Offset(0), Offset(0));
+    let (log, _) = fixture.open_after_crash(Offset(0), Offset(0));
     assert_eq!(log.log_end(), end);
 }
 
 #[test]
 fn recovery_keeps_all_segments_in_a_copy_of_a_compacted_log() {
-    let home = Home::new(compacted());
-    let log = with_gaps(&home);
+    let fixture = LogFixture::new(compacted());
+    let log = with_gaps(&fixture);
     let options = LogOptions {
         segment_bytes: 300,
         cleanup: DELETE,
         ..compacted()
     };
-    let copied = Home::new(options);
+    let copied = LogFixture::new(options);
     let mut copy = copied.open_new();
     let end = log.log_end();
     while copy.log_end() < end {
@@ -95,11 +95,11 @@ fn recovery_keeps_all_segments_in_a_copy_of_a_compacted_log() {
 #[test]
 fn recovery_removes_the_segments_after_a_lost_batch() {
     for cleanup in [DELETE, compacted().cleanup] {
-        let home = Home::new(LogOptions {
+        let fixture = LogFixture::new(LogOptions {
             cleanup,
             ..compacted()
         });
-        let mut log = home.open_new();
+        let mut log = fixture.open_new();
         let mut ends = Vec::new();
         while log.reader().segment_count() < 4 {
             append(&mut log, keyed(1));
@@ -112,12 +112,12 @@ fn recovery_removes_the_segments_after_a_lost_batch() {
             .rfind(|sizes| sizes.len() == 2)
             .expect("it grew");
         let (base, size) = shorter[1];
-        let path = home.dir().join(format!("{:020}.log", base.0));
+        let path = fixture.dir().join(format!("{:020}.log", base.0));
         let file = std::fs::File::options().write(true).open(path);
         let batch = keyed(1).len() as u64;
         let cut = file.and_then(|file| file.set_len(u64::from(size) - batch));
         cut.expect("it is cut");
-        let (log, opened) = home.open_after_crash(Offset(0), Offset(0));
+        let (log, opened) = fixture.open_after_crash(Offset(0), Offset(0));
         assert_eq!(opened.dropped_segments, 2, "{cleanup:?}");
         assert_eq!(log.reader().segment_count(), 2);
     }

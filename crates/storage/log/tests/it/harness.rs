@@ -27,7 +27,7 @@ pub fn at(millis: i64) -> Now {
     Now::from_millis(millis as u64, millis)
 }
 
-pub struct Home {
+pub struct LogFixture {
     root: PathBuf,
     /// Keeps the temporary directory until the test ends.
     _temporary: Option<Box<dyn std::any::Any>>,
@@ -35,11 +35,11 @@ pub struct Home {
     pub options: LogOptions,
 }
 
-impl Home {
+impl LogFixture {
     /// Uses a real directory.
-    pub fn new(options: LogOptions) -> Home {
+    pub fn new(options: LogOptions) -> LogFixture {
         let temporary = milena_testkit::temp_dir();
-        Home {
+        LogFixture {
             root: temporary.path().to_path_buf(),
             _temporary: Some(Box::new(temporary)),
             disk: Arc::new(OsDisk),
@@ -48,9 +48,9 @@ impl Home {
     }
 
     /// Uses a simulated disk.
-    pub fn simulated(disk: &SimDisk, options: LogOptions) -> Home {
+    pub fn simulated(disk: &SimDisk, options: LogOptions) -> LogFixture {
         disk.create_dir_all(Path::new("/data")).expect("it is made");
-        Home {
+        LogFixture {
             root: PathBuf::from("/data"),
             _temporary: None,
             disk: Arc::new(disk.clone()),

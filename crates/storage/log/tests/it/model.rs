@@ -107,7 +107,7 @@ impl Model {
 }
 
 struct Pair {
-    home: Home,
+    fixture: LogFixture,
     log: Option<Log>,
     model: Model,
     prng: Prng,
@@ -116,7 +116,7 @@ struct Pair {
 impl Pair {
     fn new(seed: u64) -> Pair {
         let mut prng = Prng::new(seed);
-        let home = Home::simulated(
+        let fixture = LogFixture::simulated(
             &SimDisk::new(seed),
             LogOptions {
                 segment_bytes: 2_000 + prng.below(6_000) as u32,
@@ -126,9 +126,9 @@ impl Pair {
                 ..LogOptions::default()
             },
         );
-        let log = home.open_new();
+        let log = fixture.open_new();
         Pair {
-            home,
+            fixture,
             log: Some(log),
             model: Model::default(),
             prng,
@@ -346,7 +346,7 @@ impl Pair {
         drop(done);
         self.model.start = self.log().log_start().0;
         let due = self.log().take_due_deletions(at(100_000).mono);
-        remove_files(&*self.home.disk, &due).expect("they are removed");
+        remove_files(&*self.fixture.disk, &due).expect("they are removed");
     }
 
     /// The log may forget producers below the log start offset when it is opened again.
@@ -365,7 +365,7 @@ impl Pair {
     fn stop_and_start(&mut self) {
         let log = self.log.take().expect("the log is open");
         let closed = log.close_cleanly(at(1_000)).expect("it closes");
-        let (log, opened) = self.home.open(OpenHints {
+        let (log, opened) = self.fixture.open(OpenHints {
             clean: true,
             recovery_point: closed.recovery_point,
             log_start: closed.log_start,
@@ -380,7 +380,7 @@ impl Pair {
         let point = self.prng.below(log.recovery_point().0 as u64 + 1) as i64;
         drop(log);
         let (log, opened) = self
-            .home
+            .fixture
             .open_after_crash(Offset(point), Offset(self.model.start));
         assert_eq!(opened.truncated_bytes, 0);
         self.log = Some(log);

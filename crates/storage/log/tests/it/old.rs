@@ -71,8 +71,8 @@ fn offsets(log: &Log) -> Vec<i64> {
 
 #[test]
 fn a_log_of_all_formats_is_read_found_by_time_cut_and_recovered() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     mixed(&mut log);
     assert_eq!(offsets(&log), Vec::from_iter(0..500));
     let reader = log.reader();
@@ -82,7 +82,7 @@ fn a_log_of_all_formats_is_read_found_by_time_cut_and_recovered() {
         assert_eq!(found.offset, Offset(offset), "{time}");
     }
     drop(log);
-    let (mut log, opened) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+    let (mut log, opened) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
     assert_eq!((opened.truncated_bytes, opened.dropped_segments), (0, 0));
     assert_eq!(offsets(&log), Vec::from_iter(0..500));
     // Offset 245 is within a wrapper, which is removed as a whole.
@@ -93,48 +93,48 @@ fn a_log_of_all_formats_is_read_found_by_time_cut_and_recovered() {
 
 #[test]
 fn a_damaged_old_message_ends_the_log_after_a_crash() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     copy(&mut log, messages(1, Compression::Snappy, 0..20));
     copy(&mut log, messages(1, Compression::Snappy, 20..40));
     drop(log);
     let name = "00000000000000000000.log";
-    let mut bytes = home.bytes(name);
+    let mut bytes = fixture.bytes(name);
     let last = bytes.len() - 1;
     bytes[last] ^= 1;
-    std::fs::write(home.dir().join(name), bytes).expect("it is written");
-    let (log, opened) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+    std::fs::write(fixture.dir().join(name), bytes).expect("it is written");
+    let (log, opened) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
     assert!(opened.truncated_bytes > 0);
     assert_eq!(offsets(&log), Vec::from_iter(0..20));
 }
 
 #[test]
 fn an_old_message_that_was_cut_behind_its_format_ends_the_log() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     copy(&mut log, messages(1, Compression::Gzip, 0..20));
     let whole = log.reader().size_bytes() as usize;
     copy(&mut log, messages(1, Compression::Gzip, 20..40));
     drop(log);
     let name = "00000000000000000000.log";
-    let bytes = home.bytes(name);
-    std::fs::write(home.dir().join(name), &bytes[..whole + 17]).expect("it is written");
-    let (log, opened) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+    let bytes = fixture.bytes(name);
+    std::fs::write(fixture.dir().join(name), &bytes[..whole + 17]).expect("it is written");
+    let (log, opened) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
     assert_eq!(opened.truncated_bytes, 17);
     assert_eq!(offsets(&log), Vec::from_iter(0..20));
 }
 
 #[test]
 fn indexes_of_older_brokers_are_used_without_a_recovery() {
-    let home = Home::new(small());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(small());
+    let mut log = fixture.open_new();
     mixed(&mut log);
     log.close_cleanly(at(2_000)).expect("it closes");
     // Kafka 1.0 noted the first offset of a batch, and followers the last one of several batches.
-    for file in home.file_names().iter().filter(|n| n.ends_with(".index")) {
+    for file in fixture.file_names().iter().filter(|n| n.ends_with(".index")) {
         let base: i64 = file.split('.').next().unwrap().parse().unwrap();
-        let log_file = home.bytes(&file.replace(".index", ".log"));
-        let entries = parse_offset_index(&home.bytes(file)).expect("an index");
+        let log_file = fixture.bytes(&file.replace(".index", ".log"));
+        let entries = parse_offset_index(&fixture.bytes(file)).expect("an index");
         let mut bytes = Vec::new();
         for (index, entry) in entries.iter().enumerate() {
             let rest = Bytes::copy_from_slice(&log_file[entry.position as usize..]);
@@ -147,13 +147,13 @@ fn indexes_of_older_brokers_are_used_without_a_recovery() {
             bytes.extend(((offset.0 - base) as u32).to_be_bytes());
             bytes.extend(entry.position.to_be_bytes());
         }
-        std::fs::write(home.dir().join(file), bytes).expect("it is written");
+        std::fs::write(fixture.dir().join(file), bytes).expect("it is written");
     }
     let hints = OpenHints {
         clean: true,
         ..OpenHints::NEW
     };
-    let (log, opened) = home.open(hints);
+    let (log, opened) = fixture.open(hints);
     assert_eq!(opened.recovered_segments, 0);
     assert_eq!(offsets(&log), Vec::from_iter(0..500));
     assert_eq!(log.log_end(), Offset(500));
@@ -161,11 +161,11 @@ fn indexes_of_older_brokers_are_used_without_a_recovery() {
 
 #[test]
 fn a_segment_begins_no_later_than_the_first_record_of_a_compressed_message() {
-    let home = Home::new(LogOptions {
+    let fixture = LogFixture::new(LogOptions {
         segment_bytes: 100,
         ..small()
     });
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     for first in [0, 20, 40] {
         copy(&mut log, messages(1, Compression::Gzip, first..first + 20));
     }
@@ -176,8 +176,8 @@ fn a_segment_begins_no_later_than_the_first_record_of_a_compressed_message() {
 
 #[test]
 fn compaction_keeps_the_newest_old_message_of_each_key() {
-    let home = Home::new(compacted());
-    let mut log = home.open_new();
+    let fixture = LogFixture::new(compacted());
+    let mut log = fixture.open_new();
     for magic in [0, 1] {
         for compression in [Compression::None, Compression::Gzip] {
             for _ in 0..10 {
@@ -193,6 +193,6 @@ fn compaction_keeps_the_newest_old_message_of_each_key() {
     // 399 is a tombstone, and stays until later segments are clean.
     assert_eq!(offsets(&log), Vec::from_iter(395..400));
     drop(log);
-    let (log, _) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+    let (log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
     assert_eq!(offsets(&log), Vec::from_iter(395..400));
 }

@@ -12,7 +12,7 @@ use milena_log::{
     parse_txn_index,
 };
 
-use crate::harness::{Home, append, at, batch, marker, producer_batch, small, try_append};
+use crate::harness::{LogFixture, append, at, batch, marker, producer_batch, small, try_append};
 
 const LATER: i64 = 1 << 42;
 
@@ -40,8 +40,8 @@ fn tiered() -> LogOptions {
 }
 
 /// Three closed segments of ten records, each in its own leader epoch. Producer 7 has a transaction open from offset 0.
-fn filled(home: &Home) -> Log {
-    let mut log = home.open_new();
+fn filled(fixture: &LogFixture) -> Log {
+    let mut log = fixture.open_new();
     append(&mut log, producer_batch(7, 0, 0, 1, true));
     for epoch in 0..3 {
         while log.log_end().0 < 10 * (i64::from(epoch) + 1) {
@@ -75,7 +75,7 @@ fn state_after(log: &mut Log, base: i64) -> RemoteState {
 
 #[test]
 fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
-    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     for (highest_remote, local_start) in [(None, 0), (Some(8), 0), (Some(9), 10), (Some(28), 20)] {
         expire(&mut log, highest_remote);
         assert_eq!(offsets(&log), [0, local_start, 30]);
@@ -97,7 +97,7 @@ fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
 fn on_a_full_disk_local_retention_frees_space_and_keeps_the_producers() {
     for highest_remote in [31, 29] {
         let disk = SimDisk::new(1);
-        let home = Home::simulated(&disk, tiered());
+        let home = LogFixture::simulated(&disk, tiered());
         home.disk.sync_dir("/".as_ref()).unwrap();
         let mut log = filled(&home);
         try_append(
@@ -124,7 +124,7 @@ fn on_a_full_disk_local_retention_frees_space_and_keeps_the_producers() {
 
 #[test]
 fn an_expired_active_segment_is_rolled_but_stays() {
-    let mut log = Home::simulated(&SimDisk::new(1), tiered()).open_new();
+    let mut log = LogFixture::simulated(&SimDisk::new(1), tiered()).open_new();
     append(&mut log, batch(3, 10, 500));
     expire(&mut log, None);
     assert_eq!(
@@ -138,7 +138,7 @@ fn the_age_of_the_active_segment_counts_from_arrival() {
     let disk = SimDisk::new(1);
     let mut options = tiered();
     options.tiering.as_mut().unwrap().local_retention_ms = Some(100);
-    let mut log = Home::simulated(&disk, options).open_new();
+    let mut log = LogFixture::simulated(&disk, options).open_new();
     disk.set_now(Timestamp(LATER));
     let old = batch(1, 10, 500);
     drop(
@@ -154,7 +154,7 @@ fn the_age_of_the_active_segment_counts_from_arrival() {
 
 #[test]
 fn a_full_disk_drops_only_local_copies() {
-    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     log.set_uploaded(Some(&Uploaded(9)));
     let mut drop_oldest = || log.drop_oldest_segment(at(1_000), Offset(30)).unwrap();
     assert!(drop_oldest().unwrap().is_uploaded);
@@ -166,15 +166,15 @@ fn a_full_disk_drops_only_local_copies() {
 fn the_state_of_the_remote_part_survives_a_power_cut() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
-        let home = Home::simulated(&disk, tiered());
-        home.disk.sync_dir(Path::new("/")).unwrap();
-        let mut log = filled(&home);
+        let fixture = LogFixture::simulated(&disk, tiered());
+        fixture.disk.sync_dir(Path::new("/")).unwrap();
+        let mut log = filled(&fixture);
         log.flush(at(0).mono).unwrap();
         log.advance_log_start(&DeletionRequest(Offset(4)));
         expire(&mut log, Some(19));
         drop(log);
         disk.power_cut();
-        let (log, _) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+        let (log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
         assert_eq!(offsets(&log), [4, 20, 30]);
         assert_eq!(log.reader().epoch_for(Offset(15)), Some(Epoch(1)));
         assert_eq!(log.producer(7).unwrap().txn_first_offset, Some(Offset(0)));
@@ -184,8 +184,8 @@ fn the_state_of_the_remote_part_survives_a_power_cut() {
 #[test]
 fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
     let disk = SimDisk::new(1);
-    let home = Home::simulated(&disk, tiered());
-    let mut log = filled(&home);
+    let fixture = LogFixture::simulated(&disk, tiered());
+    let mut log = filled(&fixture);
     expire(&mut log, Some(9));
     log.set_options(small());
     assert_eq!(offsets(&log), [0, 10, 30], "there is no proof yet");
@@ -199,12 +199,12 @@ fn disabling_raises_the_log_start_and_enabling_does_not_lower_it() {
     );
     log.set_options(tiered());
     log.close_cleanly(at(0)).unwrap();
-    assert_eq!(offsets(&home.open_new()), [10, 10, 30]);
+    assert_eq!(offsets(&fixture.open_new()), [10, 10, 30]);
 }
 
 #[test]
 fn retention_without_uploads_raises_the_log_start_only_with_a_permit() {
-    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     expire(&mut log, Some(9));
     let permit = RetentionPermit::new(&Configured);
     for (retention_permit, expected) in [(None, [0, 10, 30]), (Some(permit), [30, 30, 30])] {
@@ -224,13 +224,13 @@ fn retention_without_uploads_raises_the_log_start_only_with_a_permit() {
 
 #[test]
 fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
-    let home = Home::simulated(&SimDisk::new(1), tiered());
-    let mut log = filled(&home);
+    let fixture = LogFixture::simulated(&SimDisk::new(1), tiered());
+    let mut log = filled(&fixture);
     try_append(&mut log, marker(7, 0, false), 2, AppendOrigin::Coordinator).unwrap();
     drop(log.roll(at(1_000)).unwrap());
     for offset in [10, 20] {
-        home.disk
-            .remove_file(&home.dir().join(format!("{offset:020}.snapshot")))
+        fixture.disk
+            .remove_file(&fixture.dir().join(format!("{offset:020}.snapshot")))
             .unwrap();
     }
     let files = log.closed_segment(Offset(10)).unwrap().unwrap();
@@ -265,7 +265,7 @@ fn a_closed_segment_has_its_indexes_epochs_and_a_rebuilt_snapshot() {
 
 #[test]
 fn a_truncation_lowers_the_highest_remote_offset_or_empties_the_log() {
-    let mut log = filled(&Home::simulated(&SimDisk::new(1), tiered()));
+    let mut log = filled(&LogFixture::simulated(&SimDisk::new(1), tiered()));
     expire(&mut log, Some(9));
     log.set_uploaded(Some(&Uploaded(29)));
     log.truncate_to(Offset(15), at(0)).unwrap();
@@ -284,10 +284,10 @@ fn a_truncation_lowers_the_highest_remote_offset_or_empties_the_log() {
 #[test]
 fn a_log_that_started_after_a_diverged_segment_keeps_its_remote_part() {
     let state = state_after(
-        &mut filled(&Home::simulated(&SimDisk::new(1), tiered())),
+        &mut filled(&LogFixture::simulated(&SimDisk::new(1), tiered())),
         20,
     );
-    let mut log = Home::simulated(&SimDisk::new(2), tiered()).open_new();
+    let mut log = LogFixture::simulated(&SimDisk::new(2), tiered()).open_new();
     log.start_after_remote(&state, at(1_000)).unwrap();
     log.truncate_to(Offset(15), at(1_000)).unwrap();
     assert_eq!(
@@ -299,14 +299,14 @@ fn a_log_that_started_after_a_diverged_segment_keeps_its_remote_part() {
 #[test]
 fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log() {
     let state = state_after(
-        &mut filled(&Home::simulated(&SimDisk::new(1), tiered())),
+        &mut filled(&LogFixture::simulated(&SimDisk::new(1), tiered())),
         10,
     );
     for step in 0..200 {
         let disk = SimDisk::new(step);
-        let home = Home::simulated(&disk, tiered());
-        home.disk.sync_dir(Path::new("/")).unwrap();
-        let mut log = home.open_new();
+        let fixture = LogFixture::simulated(&disk, tiered());
+        fixture.disk.sync_dir(Path::new("/")).unwrap();
+        let mut log = fixture.open_new();
         append(&mut log, producer_batch(7, 0, 0, 1, true));
         log.flush(at(0).mono).unwrap();
         disk.crash_at(step + 1);
@@ -314,7 +314,7 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
         drop(log);
         disk.disarm();
         disk.power_cut();
-        let (log, _) = home.open_after_crash(Offset::ZERO, Offset::ZERO);
+        let (log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
         if is_complete || log.log_end() > Offset(1) {
             assert_eq!(offsets(&log), [0, 20, 20], "step {step}");
             assert_eq!(log.reader().epoch_for(Offset(19)), Some(Epoch(1)));
@@ -332,20 +332,20 @@ fn a_crash_at_any_step_of_starting_from_remote_storage_leaves_a_consistent_log()
 
 #[test]
 fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
-    let home = Home::simulated(&SimDisk::new(1), tiered());
-    let mut log = filled(&home);
+    let fixture = LogFixture::simulated(&SimDisk::new(1), tiered());
+    let mut log = filled(&fixture);
     expire(&mut log, Some(19));
     log.close_cleanly(at(0)).unwrap();
-    let checkpoint = home.dir().join("leader-epoch-checkpoint");
-    home.disk.remove_file(&checkpoint).unwrap();
+    let checkpoint = fixture.dir().join("leader-epoch-checkpoint");
+    fixture.disk.remove_file(&checkpoint).unwrap();
     for _ in 0..2 {
-        let log = home.open_new();
+        let log = fixture.open_new();
         assert_eq!(offsets(&log), [0, 20, 30]);
         assert!(log.reader().lacks_remote_epochs());
         assert_eq!(log.reader().remote_state().unwrap(), None);
         log.close_cleanly(at(0)).unwrap();
     }
-    let mut log = home.open_new();
+    let mut log = fixture.open_new();
     for epoch in [1, 0] {
         log.restore_epoch(EpochEntry {
             epoch: Epoch(epoch),
@@ -353,7 +353,7 @@ fn a_lost_epoch_checkpoint_does_not_raise_the_log_start_at_any_later_start() {
         });
     }
     log.close_cleanly(at(0)).unwrap();
-    let reader = home.open_new().reader();
+    let reader = fixture.open_new().reader();
     assert!(!reader.lacks_remote_epochs());
     assert_eq!(reader.epoch_for(Offset(15)), Some(Epoch(1)));
 }

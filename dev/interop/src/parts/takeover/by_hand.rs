@@ -8,10 +8,10 @@ use crate::parts::server::{End, Maker, Server, command_of};
 use crate::parts::zookeeper::{NEW, ZooKeeper, tool, wait};
 
 pub fn run() -> Result<(), String> {
-    let home = milena_testkit::temp_dir();
-    let mut zookeeper = ZooKeeper::start_in(NEW, home.path().join("zookeeper"))?;
+    let temp_dir = milena_testkit::temp_dir();
+    let mut zookeeper = ZooKeeper::start_in(NEW, temp_dir.path().join("zookeeper"))?;
     let connect = format!("127.0.0.1:{}", zookeeper.port);
-    let dir = home.path().join("node");
+    let dir = temp_dir.path().join("node");
     let keys = format!(
         "log.dirs={}\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n",
         dir.join("data").display()

@@ -12,8 +12,8 @@ const ROUNDS: u32 = 12;
 const LATER: Duration = Duration::from_millis(40);
 
 pub fn run() -> Result<(), String> {
-    let home = milena_testkit::temp_dir();
-    let (live, saved) = (home.path().join("live"), home.path().join("saved"));
+    let temp_dir = milena_testkit::temp_dir();
+    let (live, saved) = (temp_dir.path().join("live"), temp_dir.path().join("saved"));
     let mut zookeeper = ZooKeeper::start_in(OLD, live.join("zookeeper"))?;
     let connect = format!("127.0.0.1:{}", zookeeper.port);
     let keys = format!(

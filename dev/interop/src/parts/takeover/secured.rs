@@ -36,8 +36,8 @@ fn logins(dir: &Path, name: &str, sections: &[(&str, String)]) -> Result<String,
 }
 
 fn by_password() -> Result<(), String> {
-    let home = milena_testkit::temp_dir();
-    let dir = home.path();
+    let temp_dir = milena_testkit::temp_dir();
+    let dir = temp_dir.path();
     let server = format!("{DIGEST} user_kafka=\"{PASSWORD}\";");
     let server = logins(dir, "server.jaas", &[("Server", server)])?;
     let admin = format!("{SCRAM} username=\"admin\" password=\"{PASSWORD}\";");
@@ -163,8 +163,8 @@ fn read(at: &str, expected: usize) -> Result<(), String> {
 
 /// ZooKeeper and inter-broker connections use TLS.
 fn by_certificate() -> Result<(), String> {
-    let home = milena_testkit::temp_dir();
-    let dir = home.path();
+    let temp_dir = milena_testkit::temp_dir();
+    let dir = temp_dir.path();
     let secure = Secure::new(dir)?;
     let _zookeeper = start::<1>(dir, NEW, &secure.server, "")?;
     let inner = "listener.name.inner.ssl";

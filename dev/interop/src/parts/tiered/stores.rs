@@ -52,8 +52,8 @@ fn azurite() -> Result<PathBuf, String> {
         return Ok(path.into());
     }
     let _lock = java::lock("azurite")?;
-    let home = java::target_dir().join(AZURITE);
-    let program = home.join("node_modules/.bin/azurite-blob");
+    let prefix = java::target_dir().join(AZURITE);
+    let program = prefix.join("node_modules/.bin/azurite-blob");
     if !program.exists() {
         let install = [
             "install",
@@ -63,7 +63,7 @@ fn azurite() -> Result<PathBuf, String> {
             "--loglevel=error",
             AZURITE,
         ];
-        python::run(Command::new("npm").args(install).arg("--prefix").arg(&home))?;
+        python::run(Command::new("npm").args(install).arg("--prefix").arg(&prefix))?;
     }
     Ok(program)
 }

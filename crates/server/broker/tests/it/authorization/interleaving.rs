@@ -103,7 +103,7 @@ impl Run {
             9..14 => self.fetch(user, topic),
             14..17 => self.share_fetch(user, topic),
             17 => self.describe(user),
-            _ => self.node.lone.pass(self.prng.below(300)),
+            _ => self.node.inner.pass(self.prng.below(300)),
         }
     }
 
@@ -231,15 +231,15 @@ impl Run {
             self.named
                 .extend(topics.iter().map(|&topic| (user, session, topic)));
         }
-        let lone = &mut self.node.lone;
-        lone.principal = Some(Principal::user(user));
-        let on = lone.connect();
+        let node = &mut self.node.inner;
+        node.principal = Some(Principal::user(user));
+        let on = node.connect();
         self.sent.push(Sent {
             user,
             api: R::API_KEY,
             version,
             on,
-            sequence: lone.send(on, version, request),
+            sequence: node.send(on, version, request),
             session,
             topics: topics.to_vec(),
             was_parked: false,
@@ -248,7 +248,7 @@ impl Run {
 
     fn check_responses(&mut self) {
         for mut sent in std::mem::take(&mut self.sent) {
-            let Some(bytes) = self.node.lone.response_bytes(sent.on, sent.sequence) else {
+            let Some(bytes) = self.node.inner.response_bytes(sent.on, sent.sequence) else {
                 sent.was_parked = true;
                 self.sent.push(sent);
                 continue;

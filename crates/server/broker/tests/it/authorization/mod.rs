@@ -14,7 +14,7 @@ use milena_broker::{Authorizer, Operation, Resource};
 use milena_protocol::*;
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use crate::lone::Lone;
+use crate::test_node::TestNode;
 
 const PROPERTIES: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:root;User:ANONYMOUS
@@ -31,14 +31,14 @@ const FETCH_BY_NAME: i16 = 12;
 
 /// A broker with an authorizer, the topics, and a share group that subscribes to them.
 struct Node {
-    lone: Lone,
+    inner: TestNode,
     ids: Vec<Uuid>,
 }
 
 impl Node {
     fn start() -> Node {
         let mut node = Node {
-            lone: Lone::start(PROPERTIES),
+            inner: TestNode::start(PROPERTIES),
             ids: Vec::new(),
         };
         let topics = TOPICS.map(|name| create_topics_request::CreatableTopic {
@@ -62,7 +62,7 @@ impl Node {
             };
             node.request("root", 6, &request);
         }
-        node.lone.pass(1000);
+        node.inner.pass(1000);
         let join = ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: "root".into(),
@@ -70,14 +70,14 @@ impl Node {
             ..Default::default()
         };
         assert_eq!(node.request("root", 1, &join).error_code, 0);
-        node.lone.pass(1000);
+        node.inner.pass(1000);
         node
     }
 
     fn request<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
-        self.lone.principal = Some(Principal::user(user));
-        let on = self.lone.connect();
-        self.lone.request(on, version, request)
+        self.inner.principal = Some(Principal::user(user));
+        let on = self.inner.connect();
+        self.inner.request(on, version, request)
     }
 
     /// Creates or deletes an ACL that allows the operation.
@@ -121,7 +121,7 @@ impl Node {
 
     fn log_end(&self, topic: usize) -> i64 {
         let id = TopicIdPartition::new(self.ids[topic], 0);
-        let hosted = self.lone.parts.broker.partitions.hosted(id).unwrap();
+        let hosted = self.inner.parts.broker.partitions.hosted(id).unwrap();
         hosted.partition.reader().log_end().0
     }
 
@@ -189,13 +189,13 @@ fn a_parked_fetch_does_not_read_a_topic_that_another_fetch_added_to_its_session(
     let session = node
         .request("bob", FETCH_BY_NAME, &node.fetch((0, 0), &[0]))
         .session_id;
-    let (on, request) = (node.lone.connect(), node.fetch((session, 1), &[]));
-    let parked = node.lone.send(on, FETCH_BY_NAME, &request);
+    let (on, request) = (node.inner.connect(), node.fetch((session, 1), &[]));
+    let parked = node.inner.send(on, FETCH_BY_NAME, &request);
     node.request("bob", FETCH_BY_NAME, &node.fetch((session, 2), &[1]));
     node.request("root", 9, &produce(1, BatchBuilder::new(Codec::NONE)));
-    node.lone.pass(1000);
+    node.inner.pass(1000);
     let response = node
-        .lone
+        .inner
         .response::<FetchRequest>(on, parked, FETCH_BY_NAME);
     let partition = &response.unwrap().responses[0].partitions[0];
     assert_eq!(partition.error_code, TopicAuthorizationFailed.code());
@@ -241,7 +241,7 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
         ..Default::default()
     };
     let attempts = (0..100).map(|_| {
-        node.lone.pass(100);
+        node.inner.pass(100);
         node.request("root", 4, &init)
     });
     let producer = { attempts }
@@ -258,9 +258,9 @@ fn a_produce_is_authorized_again_after_its_transaction_was_verified() {
         let code = node.request("root", 12, &request).responses[0].partition_responses[0].error_code;
         (code, node.log_end(0))
     };
-    node.lone.authorizer = Some(Arc::new(AllowsOneWrite::default()));
+    node.inner.authorizer = Some(Arc::new(AllowsOneWrite::default()));
     assert_eq!(attempt(&mut node), (TopicAuthorizationFailed.code(), 0));
-    node.lone.authorizer = None;
+    node.inner.authorizer = None;
     assert_eq!(attempt(&mut node), (ErrorCode::None.code(), 1));
 }
 

@@ -13,37 +13,37 @@ const STATES: &str = "__share_group_state";
 const RENEW: i8 = 4;
 
 /// A group with these configs on the topic `t`, and its member.
-fn member(lone: &mut Lone, configs: &[(&'static str, &'static str)]) -> Member {
-    let topic = create(lone, "t", &[]);
-    begin(lone, topic, configs);
-    Member::of(lone, "a", topic)
+fn member(node: &mut TestNode, configs: &[(&'static str, &'static str)]) -> Member {
+    let topic = create(node, "t", &[]);
+    begin(node, topic, configs);
+    Member::of(node, "a", topic)
 }
 
 /// Accepts this many records one by one.
-fn accept(lone: &mut Lone, member: &mut Member, count: i64) {
-    produce(lone, "t", count as usize);
-    assert_eq!(member.fetch(lone, &[], 100), [(0, count - 1, 1)]);
+fn accept(node: &mut TestNode, member: &mut Member, count: i64) {
+    produce(node, "t", count as usize);
+    assert_eq!(member.fetch(node, &[], 100), [(0, count - 1, 1)]);
     for offset in 0..count {
-        assert_eq!(member.acknowledge(lone, offset, offset, ACCEPT), 0);
+        assert_eq!(member.acknowledge(node, offset, offset, ACCEPT), 0);
     }
 }
 
 /// Rejects a record and waits for its dead letter to be written.
-fn reject_one(lone: &mut Lone, member: &mut Member) {
-    produce(lone, "t", 1);
-    assert_eq!(member.fetch(lone, &[], 5), [(0, 0, 1)]);
-    assert_eq!(member.acknowledge(lone, 0, 0, REJECT), 0);
-    lone.pass(5000);
+fn reject_one(node: &mut TestNode, member: &mut Member) {
+    produce(node, "t", 1);
+    assert_eq!(member.fetch(node, &[], 5), [(0, 0, 1)]);
+    assert_eq!(member.acknowledge(node, 0, 0, REJECT), 0);
+    node.pass(5000);
 }
 
 /// The records of the coordinator's topic: `S` for a snapshot, `u` for an update.
-fn stored(lone: &mut Lone) -> String {
+fn stored(node: &mut TestNode) -> String {
     let kind = |record: Record| match record.key.expect("a key")[1] {
         0 => 'S',
         _ => 'u',
     };
     let mut kinds = String::new();
-    for batch in batches(fetched(lone, STATES)) {
+    for batch in batches(fetched(node, STATES)) {
         let batch = batch.unwrap();
         let records = batch.records(Default::default());
         kinds.extend(records.map(Result::unwrap).map(kind));
@@ -53,31 +53,31 @@ fn stored(lone: &mut Lone) -> String {
 
 #[test]
 fn the_brokers_keys_limit_locks_and_their_time() {
-    let mut lone = start_with(
+    let mut node = start_with(
         "group.share.partition.max.record.locks=100\n\
          group.share.record.lock.duration.ms=20000",
     );
-    let mut member = member(&mut lone, &[]);
-    produce(&mut lone, "t", 100);
-    produce(&mut lone, "t", 1);
-    assert_eq!(member.fetch(&mut lone, &[], 100), [(0, 99, 1)]);
-    lone.pass(19_000);
-    assert_eq!(member.fetch(&mut lone, &[], 100), []);
-    lone.pass(2000);
-    assert_eq!(member.fetch(&mut lone, &[], 100), [(0, 99, 2)]);
+    let mut member = member(&mut node, &[]);
+    produce(&mut node, "t", 100);
+    produce(&mut node, "t", 1);
+    assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 1)]);
+    node.pass(19_000);
+    assert_eq!(member.fetch(&mut node, &[], 100), []);
+    node.pass(2000);
+    assert_eq!(member.fetch(&mut node, &[], 100), [(0, 99, 2)]);
 }
 
 #[test]
 fn a_group_may_forbid_to_renew_locks() {
     for (value, is_renewed) in [("true", true), ("false", false)] {
-        let mut lone = start();
-        let mut member = member(&mut lone, &[("share.renew.acknowledge.enable", value)]);
-        produce(&mut lone, "t", 1);
-        assert_eq!(member.fetch(&mut lone, &[], 5), [(0, 0, 1)]);
+        let mut node = start();
+        let mut member = member(&mut node, &[("share.renew.acknowledge.enable", value)]);
+        produce(&mut node, "t", 1);
+        assert_eq!(member.fetch(&mut node, &[], 5), [(0, 0, 1)]);
         let mut request = member.request(&[(0, 0, RENEW)], 0);
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (0, 0, 0);
         request.is_renew_ack = true;
-        let response = Member::partition_data(&lone.request(member.on, 2, &request));
+        let response = Member::partition_data(&node.request(member.on, 2, &request));
         assert_eq!(response.acknowledge_error_code == 0, is_renewed);
     }
 }
@@ -85,8 +85,8 @@ fn a_group_may_forbid_to_renew_locks() {
 #[test]
 fn a_group_may_wait_for_the_end_of_transactions() {
     for (level, got) in [("read_uncommitted", 1), ("read_committed", 0)] {
-        let mut lone = start_with("transaction.partition.verification.enable=false");
-        let mut member = member(&mut lone, &[("share.isolation.level", level)]);
+        let mut node = start_with("transaction.partition.verification.enable=false");
+        let mut member = member(&mut node, &[("share.isolation.level", level)]);
         let builder = BatchBuilder::new(Codec::NONE);
         let mut builder = builder.producer(7, 0, 0).transactional(true);
         let record = NewRecord {
@@ -94,8 +94,8 @@ fn a_group_may_wait_for_the_end_of_transactions() {
             ..Default::default()
         };
         builder.append(record).unwrap();
-        send(&mut lone, "t", builder, Some("x"));
-        assert_eq!(member.fetch(&mut lone, &[], 5).len(), got, "{level}");
+        send(&mut node, "t", builder, Some("x"));
+        assert_eq!(member.fetch(&mut node, &[], 5).len(), got, "{level}");
     }
 }
 
@@ -106,15 +106,15 @@ fn dead_letters_go_only_to_topics_that_are_open_to_them() {
         ("dead.t", "false", 0),
         ("dlq.t", "true", 0),
     ] {
-        let mut lone = start_with("errors.deadletterqueue.topic.name.prefix=dead.");
+        let mut node = start_with("errors.deadletterqueue.topic.name.prefix=dead.");
         create(
-            &mut lone,
+            &mut node,
             name,
             &[("errors.deadletterqueue.group.enable", is_open)],
         );
-        let mut member = member(&mut lone, &[("errors.deadletterqueue.topic.name", name)]);
-        reject_one(&mut lone, &mut member);
-        let written = batches(fetched(&mut lone, name)).count();
+        let mut member = member(&mut node, &[("errors.deadletterqueue.topic.name", name)]);
+        reject_one(&mut node, &mut member);
+        let written = batches(fetched(&mut node, name)).count();
         assert_eq!(written, letters, "{name} {is_open}");
     }
 }
@@ -123,67 +123,67 @@ fn dead_letters_go_only_to_topics_that_are_open_to_them() {
 fn a_topic_for_dead_letters_is_made_only_where_the_key_allows_it() {
     for is_allowed in [true, false] {
         let key = format!("errors.deadletterqueue.auto.create.topics.enable={is_allowed}");
-        let mut lone = start_with(&key);
-        let mut member = member(&mut lone, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
-        reject_one(&mut lone, &mut member);
-        let made = lone.parts.broker.view.topic_id("dlq.t");
+        let mut node = start_with(&key);
+        let mut member = member(&mut node, &[("errors.deadletterqueue.topic.name", "dlq.t")]);
+        reject_one(&mut node, &mut member);
+        let made = node.parts.broker.view.topic_id("dlq.t");
         assert_eq!(made.is_some(), is_allowed);
     }
 }
 
 #[test]
 fn a_groups_assignment_interval_lies_between_the_brokers_bounds() {
-    let mut lone = start_with(
+    let mut node = start_with(
         "group.share.min.assignment.interval.ms=500\n\
          group.share.max.assignment.interval.ms=2000",
     );
-    let is_taken = |value| configure(&mut lone, &[("share.assignment.interval.ms", value)]) == 0;
+    let is_taken = |value| configure(&mut node, &[("share.assignment.interval.ms", value)]) == 0;
     let taken = ["499", "500", "2000", "2001"].map(is_taken);
     assert_eq!(taken, [false, true, true, false]);
 }
 
 #[test]
 fn snapshots_follow_so_many_updates_and_so_long_a_rest() {
-    let mut lone = start_with(
+    let mut node = start_with(
         "share.coordinator.snapshot.update.records.per.snapshot=3\n\
          share.coordinator.cold.partition.snapshot.interval.ms=20000",
     );
-    let mut member = member(&mut lone, &[]);
-    accept(&mut lone, &mut member, 9);
-    let before = stored(&mut lone);
+    let mut member = member(&mut node, &[]);
+    accept(&mut node, &mut member, 9);
+    let before = stored(&mut node);
     assert!(before.contains("SuuuSuuuS"), "{before}");
-    lone.pass(41_000);
-    assert_eq!(stored(&mut lone), before + "S");
+    node.pass(41_000);
+    assert_eq!(stored(&mut node), before + "S");
 }
 
 #[test]
 fn records_before_the_last_snapshot_are_deleted_as_often_as_is_set() {
-    let mut lone = start_with(
+    let mut node = start_with(
         "share.coordinator.snapshot.update.records.per.snapshot=3\n\
          share.coordinator.state.topic.prune.interval.ms=20000",
     );
-    let mut member = member(&mut lone, &[]);
-    accept(&mut lone, &mut member, 9);
-    let start = |lone: &mut Lone| {
-        let request = fetch_of(lone, STATES);
-        let on = lone.connect();
-        lone.request(on, 13, &request).responses[0].partitions[0].error_code
+    let mut member = member(&mut node, &[]);
+    accept(&mut node, &mut member, 9);
+    let start = |node: &mut TestNode| {
+        let request = fetch_of(node, STATES);
+        let on = node.connect();
+        node.request(on, 13, &request).responses[0].partitions[0].error_code
     };
-    assert_eq!(start(&mut lone), 0);
-    lone.pass(21_000);
-    assert_eq!(start(&mut lone), ErrorCode::OffsetOutOfRange.code());
+    assert_eq!(start(&mut node), 0);
+    node.pass(21_000);
+    assert_eq!(start(&mut node), ErrorCode::OffsetOutOfRange.code());
 }
 
 #[test]
 fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
-    let mut lone = start_with(
+    let mut node = start_with(
         "share.coordinator.state.topic.compression.codec=3\n\
          share.coordinator.state.topic.segment.bytes=2000000",
     );
-    member(&mut lone, &[]);
+    member(&mut node, &[]);
     // The codec is in the lowest bits of a batch's attributes.
-    assert_eq!(fetched(&mut lone, STATES)[22] & 7, 3);
-    let image = lone.parts.broker.view.image();
+    assert_eq!(fetched(&mut node, STATES)[22] & 7, 3);
+    let image = node.parts.broker.view.image();
     let topic = milena_metadata::ConfigResource::topic(STATES);
     let bytes = image.configs.value(&topic, "segment.bytes");
     assert_eq!(bytes.map(|bytes| &**bytes), Some("2000000"));
@@ -191,12 +191,12 @@ fn the_coordinators_topic_has_the_codec_and_the_segments_that_are_set() {
 
 #[test]
 fn the_coordinator_waits_for_other_replicas_as_long_as_is_set() {
-    let mut lone = start_with(&format!("{TIMEOUT}share.coordinator.write.timeout.ms=1500"));
-    register_other(&mut lone, true);
-    create_at(&mut lone, "t", 1, &[1]);
-    create_at(&mut lone, STATES, 1, &[1, OTHER]);
-    let topic = lone.parts.broker.view.topic_id("t").expect("it is there");
-    let (response, elapsed_ms) = timed(&mut lone, 0, &initialization(topic));
+    let mut node = start_with(&format!("{TIMEOUT}share.coordinator.write.timeout.ms=1500"));
+    register_other(&mut node, true);
+    create_at(&mut node, "t", 1, &[1]);
+    create_at(&mut node, STATES, 1, &[1, OTHER]);
+    let topic = node.parts.broker.view.topic_id("t").expect("it is there");
+    let (response, elapsed_ms) = timed(&mut node, 0, &initialization(topic));
     let given_up = ErrorCode::CoordinatorNotAvailable.code();
     assert_eq!(
         (response.results[0].partitions[0].error_code, elapsed_ms),
@@ -209,13 +209,13 @@ fn states_are_loaded_in_pieces_of_the_size_that_is_set() {
     const UPDATES: i64 = 20;
     let on = |disk: &SimDisk, more: &str| {
         let configs = format!("{CONFIGS}{more}");
-        Lone::on(Arc::new(disk.clone()), Path::new("/data"), &configs)
+        TestNode::on(Arc::new(disk.clone()), Path::new("/data"), &configs)
     };
     let disk = SimDisk::new(1);
-    let mut lone = on(&disk, "");
-    let mut member = member(&mut lone, &[]);
-    accept(&mut lone, &mut member, UPDATES);
-    drop(lone);
+    let mut node = on(&disk, "");
+    let mut member = member(&mut node, &[]);
+    accept(&mut node, &mut member, UPDATES);
+    drop(node);
     let [single, together] = [1, 1 << 20].map(|bytes| {
         let disk = disk.fork(1);
         on(

@@ -67,13 +67,13 @@ fn one(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut Com
 
 fn lives_on(mut life: Life, counts: &mut Counts, compared: &mut Compared) {
     let swaps = |life: &Life| {
-        let names = life.home.file_names();
+        let names = life.fixture.file_names();
         names.iter().filter(|name| name.ends_with(".swap")).count()
     };
     counts.swaps_finished_at_start += u64::from(swaps(&life) > 0);
     life.reopen();
     assert_eq!(swaps(&life), 0);
-    let retention = life.home.options.delete_retention_ms;
+    let retention = life.fixture.options.delete_retention_ms;
     life.model.check(&life.log, retention, compared);
     life.grow(10);
     life.now += 1_200;

@@ -21,7 +21,7 @@ const BEGIN: i64 = 10_000;
 
 pub struct Life {
     pub prng: Prng,
-    pub home: Home,
+    pub fixture: LogFixture,
     pub log: Log,
     pub model: Model,
     pub now: i64,
@@ -67,14 +67,14 @@ impl Life {
             delete_retention_ms: 1_000,
             ..compacted()
         };
-        let home = Home::simulated(disk, options);
+        let fixture = LogFixture::simulated(disk, options);
         // The data directory itself is durable, as after formatting.
         disk.sync_dir(Path::new("/")).expect("a fresh disk");
-        let log = home.open(OpenHints::NEW).0;
+        let log = fixture.open(OpenHints::NEW).0;
         let keys_max = 4 + prng.below(40);
         Life {
             log,
-            home,
+            fixture,
             model: Model::default(),
             now: BEGIN,
             cleaner: CleanerOptions {
@@ -114,11 +114,11 @@ impl Life {
             }
         }
         let due = self.log.take_due_deletions(at(self.now).mono);
-        remove_files(&*self.home.disk, &due).expect("they go");
+        remove_files(&*self.fixture.disk, &due).expect("they go");
     }
 
     fn check(&self, compared: &mut Compared) {
-        let retention = self.home.options.delete_retention_ms;
+        let retention = self.fixture.options.delete_retention_ms;
         self.model.check(&self.log, retention, compared);
     }
 
@@ -183,16 +183,16 @@ impl Life {
     }
 
     fn stop_and_start(&mut self) {
-        let fresh = self.home.open_elsewhere();
+        let fresh = self.fixture.open_elsewhere();
         let log = std::mem::replace(&mut self.log, fresh);
         log.close_cleanly(at(self.now)).expect("it closes");
-        self.log = self.home.open(OpenHints::NEW).0;
+        self.log = self.fixture.open(OpenHints::NEW).0;
         self.log.on_high_watermark(self.log.log_end());
     }
 
     /// Kills the process. All flushed records are still there.
     fn crash(&mut self) {
-        let fresh = self.home.open_elsewhere();
+        let fresh = self.fixture.open_elsewhere();
         drop(std::mem::replace(&mut self.log, fresh));
         self.reopen();
     }
@@ -204,18 +204,18 @@ impl Life {
         } else {
             Offset(self.prng.below(self.flushed.0 as u64 + 1) as i64)
         };
-        self.log = self.home.open_after_crash(recovery_point, Offset::ZERO).0;
+        self.log = self.fixture.open_after_crash(recovery_point, Offset::ZERO).0;
         self.log.on_high_watermark(self.log.log_end());
     }
 
     /// The same log on another disk. It is not opened yet.
     pub fn on(&self, disk: &SimDisk) -> Life {
-        let mut home = Home::simulated(&SimDisk::new(1), self.home.options.clone());
-        let log = home.open_elsewhere();
-        home.disk = std::sync::Arc::new(disk.clone());
+        let mut fixture = LogFixture::simulated(&SimDisk::new(1), self.fixture.options.clone());
+        let log = fixture.open_elsewhere();
+        fixture.disk = std::sync::Arc::new(disk.clone());
         Life {
             prng: self.prng.clone(),
-            home,
+            fixture,
             log,
             model: self.model.clone(),
             now: self.now,

@@ -140,8 +140,8 @@ impl Lived {
         ];
         let recovery_point = points[life.prng.below(4) as usize];
         // The topic's `cleanup.policy` may have changed since.
-        life.home.options.cleanup.compact = life.prng.chance(1, 2);
-        let (log, opened) = life.home.open(OpenHints {
+        life.fixture.options.cleanup.compact = life.prng.chance(1, 2);
+        let (log, opened) = life.fixture.open(OpenHints {
             clean: false,
             recovery_point,
             log_start: Offset::ZERO,
@@ -153,7 +153,7 @@ impl Lived {
         println!("{what}");
         assert!(end >= promised, "{what}: {end}, not {promised}: {opened:?}");
         life.model.cut(end.0);
-        let retention = life.home.options.delete_retention_ms;
+        let retention = life.fixture.options.delete_retention_ms;
         life.model.check(&life.log, retention, compared);
         counts.crashes += 1;
         counts.dropped_segments += opened.dropped_segments as u64;

@@ -96,15 +96,15 @@ fn shown(log: &Log) -> Vec<String> {
     all_batches(log).into_iter().map(show).collect()
 }
 
-fn new_log() -> (Home, Log) {
-    let home = Home::new(compacted());
-    let log = home.open_new();
-    (home, log)
+fn new_log() -> (LogFixture, Log) {
+    let fixture = LogFixture::new(compacted());
+    let log = fixture.open_new();
+    (fixture, log)
 }
 
 #[test]
 fn the_newest_record_of_each_key_keeps_its_offset() {
-    let (home, mut log) = new_log();
+    let (fixture, mut log) = new_log();
     put(&mut log, &[("a", "1"), ("b", "1"), ("c", "1")]);
     put(&mut log, &[("a", "2")]);
     roll(&mut log);
@@ -124,18 +124,18 @@ fn the_newest_record_of_each_key_keeps_its_offset() {
     );
     assert_eq!((stats.segments_before, stats.segments_after), (2, 1));
     assert_eq!(log.reader().segment_count(), 2);
-    let names = home.file_names();
+    let names = fixture.file_names();
     let left = |suffix: &str| names.iter().filter(|n| n.ends_with(suffix)).count();
     assert_eq!((left(".cleaned"), left(".swap"), left(".log")), (0, 0, 2));
     // After a restart, the log is the same.
     let before = shown(&log);
     log.close_cleanly(at(2_000)).expect("it closes");
-    assert_eq!(shown(&home.open(OpenHints::NEW).0), before);
+    assert_eq!(shown(&fixture.open(OpenHints::NEW).0), before);
 }
 
 #[test]
 fn a_tombstone_stays_until_its_delete_horizon() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     put(&mut log, &[("a", "1"), ("b", "1")]);
     put(&mut log, &[("a", "-")]);
     roll(&mut log);
@@ -155,7 +155,7 @@ fn a_tombstone_stays_until_its_delete_horizon() {
 
 #[test]
 fn aborted_records_are_removed_at_once_and_their_markers_after_a_delay() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     put_of(&mut log, 1, 0, true, &[("a", "aborted")]);
     put_of(&mut log, 2, 0, true, &[("b", "committed")]);
     end(&mut log, 1, false);
@@ -200,7 +200,7 @@ fn aborted_records_are_removed_at_once_and_their_markers_after_a_delay() {
 
 #[test]
 fn an_open_transaction_holds_back_the_cleaner() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     put(&mut log, &[("a", "1")]);
     roll(&mut log);
     put(&mut log, &[("a", "2")]);
@@ -223,7 +223,7 @@ fn an_open_transaction_holds_back_the_cleaner() {
 
 #[test]
 fn records_are_cleaned_only_when_committed_and_flushed() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     for value in ["1", "2", "3"] {
         put(&mut log, &[("a", value)]);
         roll(&mut log);
@@ -243,7 +243,7 @@ fn records_are_cleaned_only_when_committed_and_flushed() {
 
 #[test]
 fn compaction_lags_and_the_dirty_ratio_decide_when_to_clean() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     for timestamp in [1_000, 2_000, 3_000] {
         let builder = BatchBuilder::new(Compression::None);
         append(&mut log, keyed(builder, &[("a", "1")], timestamp));
@@ -277,7 +277,7 @@ fn compaction_lags_and_the_dirty_ratio_decide_when_to_clean() {
 
 #[test]
 fn a_full_offset_map_cleans_the_log_up_to_its_last_key() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     for index in 0..20 {
         let key = format!("k{}", index % 10);
         put(&mut log, &[(&key, "1")]);
@@ -302,7 +302,7 @@ fn a_full_offset_map_cleans_the_log_up_to_its_last_key() {
 
 #[test]
 fn a_buffer_smaller_than_a_batch_reads_one_batch_at_a_time() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     for value in ["1", "2", "3"] {
         put(&mut log, &[("a", value)]);
     }
@@ -317,7 +317,7 @@ fn a_buffer_smaller_than_a_batch_reads_one_batch_at_a_time() {
 
 #[test]
 fn readers_can_finish_with_the_old_segments_after_a_cleaning() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     put_of(&mut log, 1, 0, true, &[("a", "aborted")]);
     end(&mut log, 1, false);
     for _ in 0..3 {
@@ -349,7 +349,7 @@ fn readers_can_finish_with_the_old_segments_after_a_cleaning() {
 
 #[test]
 fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
-    let (home, mut log) = new_log();
+    let (fixture, mut log) = new_log();
     for _ in 0..3 {
         put(&mut log, &[("a", "1")]);
         roll(&mut log);
@@ -364,7 +364,7 @@ fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
     assert!(!log.put_in_place(&mut cleaning, now).expect("it is tried"));
     cleaning.abandon().expect("it is given up");
     assert!(
-        !home
+        !fixture
             .file_names()
             .iter()
             .any(|name| name.ends_with(".cleaned"))
@@ -382,7 +382,7 @@ fn a_cleaning_is_abandoned_if_the_log_was_truncated_meanwhile() {
 
 #[test]
 fn records_after_a_truncation_are_cleaned_once() {
-    let (_home, mut log) = new_log();
+    let (_fixture, mut log) = new_log();
     for _ in 0..3 {
         put(&mut log, &[("a", "1")]);
         roll(&mut log);
@@ -402,12 +402,12 @@ fn records_after_a_truncation_are_cleaned_once() {
 
 #[test]
 fn a_cleaning_does_not_copy_damaged_batches() {
-    let (home, mut log) = new_log();
+    let (fixture, mut log) = new_log();
     put(&mut log, &[("a", "some value")]);
     roll(&mut log);
     put(&mut log, &[("a", "1")]);
     log.flush(at(1_000).mono).expect("it is flushed");
-    let path = home.dir().join("00000000000000000000.log");
+    let path = fixture.dir().join("00000000000000000000.log");
     let mut bytes = std::fs::read(&path).expect("the file is there");
     let last = bytes.len() - 3;
     bytes[last] ^= 1;
@@ -420,7 +420,7 @@ fn a_cleaning_does_not_copy_damaged_batches() {
 
 #[test]
 fn a_producer_can_continue_after_a_cleaning_and_a_crash() {
-    let (home, mut log) = new_log();
+    let (fixture, mut log) = new_log();
     for sequence in 0..4 {
         put_of(&mut log, 1, sequence, false, &[("a", "1")]);
     }
@@ -429,7 +429,7 @@ fn a_producer_can_continue_after_a_cleaning_and_a_crash() {
     clean(&mut log, None, 2_000, &cleaner()).expect("it is cleaned");
     assert_eq!(shown(&log), ["3..3", "4..4 a=2@4"]);
     drop(log);
-    let (mut log, _) = home.open_after_crash(Offset(0), Offset(0));
+    let (mut log, _) = fixture.open_after_crash(Offset(0), Offset(0));
     let entry = *log
         .active_producers()
         .next()
@@ -442,7 +442,7 @@ fn a_producer_can_continue_after_a_cleaning_and_a_crash() {
 #[test]
 fn a_cleaning_whose_sync_runs_out_of_space_can_be_repeated() {
     let disk = SimDisk::new(1);
-    let mut log = Home::simulated(&disk, compacted()).open_new();
+    let mut log = LogFixture::simulated(&disk, compacted()).open_new();
     put(&mut log, &[("a", "1"), ("a", "2")]);
     roll(&mut log);
     disk.fail(Op::Sync, ".cleaned", ErrorKind::StorageFull, 1);

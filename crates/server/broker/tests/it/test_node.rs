@@ -28,7 +28,7 @@ const RESPONSE_MS_MAX: u64 = 10_000;
 const ACTIONS_MAX: usize = 1_000_000;
 
 /// A complete node without an I/O layer.
-pub struct Lone {
+pub struct TestNode {
     pub parts: Parts,
     pub now: Now,
     actions: VecDeque<Action>,
@@ -52,25 +52,25 @@ pub struct Lone {
     _dir: Option<tempfile::TempDir>,
 }
 
-impl Lone {
+impl TestNode {
     /// Formats a directory and starts a combined broker and controller. `more` holds additional property lines.
-    pub fn start(more: &str) -> Lone {
+    pub fn start(more: &str) -> TestNode {
         let dir = temp_dir();
-        let mut lone = Lone::on(Arc::new(OsDisk), dir.path(), more);
-        lone._dir = Some(dir);
-        lone
+        let mut node = TestNode::on(Arc::new(OsDisk), dir.path(), more);
+        node._dir = Some(dir);
+        node
     }
 
     /// Like `start`, on a disk that may hold data from an earlier run.
-    pub fn on(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
-        let mut lone = Lone::begin(disk, dir, more);
-        lone.pass(RESPONSE_MS_MAX);
-        assert!(lone.serves, "the broker is not let in");
-        lone
+    pub fn on(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> TestNode {
+        let mut node = TestNode::begin(disk, dir, more);
+        node.pass(RESPONSE_MS_MAX);
+        assert!(node.serves, "the broker is not let in");
+        node
     }
 
     /// Like `on`, without waiting until the node serves.
-    pub fn begin(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> Lone {
+    pub fn begin(disk: Arc<dyn Disk>, dir: &Path, more: &str) -> TestNode {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://n1:9092,CONTROLLER://n1:9093\n\
              controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@n1:9093\nlog.dirs={}\n{more}",
@@ -91,7 +91,7 @@ impl Lone {
         };
         let mut out = Outbox::default();
         let parts = start(config, &bound, disk, 1, at(0), &mut out).unwrap();
-        let mut lone = Lone {
+        let mut node = TestNode {
             parts,
             now: at(0),
             actions: VecDeque::new(),
@@ -108,8 +108,8 @@ impl Lone {
             principal: None,
             _dir: None,
         };
-        lone.take(out);
-        lone
+        node.take(out);
+        node
     }
 
     /// Executes the effects in an outbox, and any that they cause.

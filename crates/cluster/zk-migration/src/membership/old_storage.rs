@@ -14,7 +14,7 @@ use milena_zookeeper::Tree;
 use tracing::info;
 
 use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
-use super::home::{NodeStorage, refused};
+use super::storage::{NodeStorage, refused};
 use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
 use crate::convert::Options;
 use crate::properties::Place;

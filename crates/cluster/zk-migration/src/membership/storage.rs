@@ -63,7 +63,7 @@ impl NodeStorage {
             controller_port,
             ..own
         };
-        let home = NodeStorage {
+        let storage = NodeStorage {
             dirs: dirs.to_vec(),
             metadata_dir: metadata_dir.to_owned(),
             own,
@@ -73,8 +73,8 @@ impl NodeStorage {
             disk,
             start,
         };
-        home.formatted()?;
-        Ok(home)
+        storage.formatted()?;
+        Ok(storage)
     }
 
     fn formatted(&self) -> Result<Ensemble, String> {

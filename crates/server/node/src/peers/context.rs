@@ -11,7 +11,7 @@ use crate::os::clock::Clock;
 use crate::os::socket::SocketOptions;
 
 /// The interface of this node for its outgoing connections.
-pub trait Home: Send + Sync + 'static {
+pub trait PeerContext: Send + Sync + 'static {
     fn on_response(&self, response: PeerResponse);
 
     /// Host and port of a peer.
