@@ -83,7 +83,7 @@ pub fn now() -> Now {
 #[derive(Debug)]
 pub struct OpenRealm;
 
-struct Ends {
+struct StubContext {
     peer: String,
     awaits: u8,
 }
@@ -103,7 +103,7 @@ impl Kerberos for OpenRealm {
 
     fn accept(&self, _: &Identity) -> Result<Box<dyn Context>, KerberosError> {
         let (peer, awaits) = (String::new(), 1);
-        Ok(Box::new(Ends { peer, awaits }))
+        Ok(Box::new(StubContext { peer, awaits }))
     }
 
     fn connect(
@@ -113,11 +113,11 @@ impl Kerberos for OpenRealm {
         host: &str,
     ) -> Result<Box<dyn Context>, KerberosError> {
         let (peer, awaits) = (host.to_owned(), 2);
-        Ok(Box::new(Ends { peer, awaits }))
+        Ok(Box::new(StubContext { peer, awaits }))
     }
 }
 
-impl Context for Ends {
+impl Context for StubContext {
     fn step(&mut self, token: &[u8]) -> Result<Bytes, KerberosError> {
         self.awaits = self.awaits.saturating_sub(1);
         let name = token.rsplit(|byte| *byte == b' ').next();

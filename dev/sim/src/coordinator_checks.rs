@@ -25,15 +25,15 @@ pub fn commits_own_records(node: &Node, checks: &PartitionChecks) -> Check {
         return Ok(());
     };
     let image = live.broker.view.image();
-    for led in live.coordinated() {
+    for coordinated in live.coordinated() {
         let id = image
             .topics
-            .id(led.topic)
-            .map(|topic| TopicIdPartition::new(topic, led.index));
-        let last = led.committed.0 - 1;
+            .id(coordinated.topic)
+            .map(|topic| TopicIdPartition::new(topic, coordinated.index));
+        let last = coordinated.committed.0 - 1;
         let written_in = id.and_then(|id| checks.partitions.get(&id)?.epoch_at(last));
-        if let Some(epoch) = written_in.filter(|epoch| *epoch > led.epoch) {
-            let (topic, index, own) = (led.topic, led.index, led.epoch);
+        if let Some(epoch) = written_in.filter(|epoch| *epoch > coordinated.epoch) {
+            let (topic, index, own) = (coordinated.topic, coordinated.index, coordinated.epoch);
             let how = format!(
                 "{topic}-{index} on {}: the coordinator of epoch {own} committed offset {last}, which is from epoch {epoch}",
                 node.name()

@@ -460,7 +460,7 @@ impl World {
 
     /// The process is gone; its kernel closes its connections.
     pub fn kill(&mut self, node: usize, down: Time) {
-        self.gone(node, Ended::Killed, down);
+        self.on_process_exit(node, Ended::Killed, down);
         self.nodes[node].disk.kill();
         for id in self.net.of_host(node) {
             self.close_by_kernel(node, id);
@@ -491,7 +491,7 @@ impl World {
 
     /// Cuts the power without notifying any peer.
     pub fn lose_power(&mut self, node: usize, down: Time) {
-        self.gone(node, Ended::Powerless, down);
+        self.on_process_exit(node, Ended::Powerless, down);
         self.nodes[node].disk.power_cut();
         for id in self.net.of_host(node) {
             if let Some(conn) = self.net.get(id) {
@@ -504,7 +504,7 @@ impl World {
         }
     }
 
-    fn gone(&mut self, node: usize, ended: Ended, down: Time) {
+    fn on_process_exit(&mut self, node: usize, ended: Ended, down: Time) {
         self.note_node(node, format!("{ended:?}, down for {} ms", down / MILLI));
         let at = &mut self.nodes[node];
         self.digest.word(at.disk.digest());

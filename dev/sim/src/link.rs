@@ -15,7 +15,7 @@ use crate::plan::{MICRO, Time};
 use crate::world::{Event, World};
 
 /// One in this many client requests is followed by one that closes the connection.
-const ENDS_ONE_IN: u64 = 2_000;
+const CLOSES_ONE_IN: u64 = 2_000;
 
 /// The mailbox or client that waits for a response.
 pub enum Waits {
@@ -234,7 +234,7 @@ impl World {
     /// executed and get responses.
     fn send_up(&mut self, opener: Opener, id: ConnId, mut frame: Bytes) {
         if let Opener::Client { .. } = opener
-            && self.prng.chance(1, ENDS_ONE_IN)
+            && self.prng.chance(1, CLOSES_ONE_IN)
         {
             frame = Bytes::from([&frame[..], &unserved()].concat());
         }

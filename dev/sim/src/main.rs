@@ -64,14 +64,14 @@ impl Options {
         }
     }
 
-    fn ends_at(&self) -> Option<Instant> {
+    fn deadline(&self) -> Option<Instant> {
         let time = Duration::from_secs(60 * self.minutes?);
         Some(Instant::now() + time)
     }
 
     /// Whether another seed is to be run.
-    fn goes_on(&self, seed: u64, seeds: &Range<u64>, ends_at: Option<Instant>) -> bool {
-        let has_time = ends_at.is_none_or(|at| Instant::now() < at);
+    fn goes_on(&self, seed: u64, seeds: &Range<u64>, deadline: Option<Instant>) -> bool {
+        let has_time = deadline.is_none_or(|at| Instant::now() < at);
         seeds.contains(&seed) && (has_time || seed - seeds.start < SEEDS_MIN)
     }
 }
@@ -200,14 +200,14 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
     let next = AtomicU64::new(seeds.start);
     let (sender, outcomes) = channel();
     let twice = seeds.start..seeds.start + options.twice;
-    let ends_at = options.ends_at();
+    let deadline = options.deadline();
     std::thread::scope(|scope| {
         for _ in 0..options.jobs.max(1) {
             let (sender, next, twice, seeds) = (sender.clone(), &next, &twice, &seeds);
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if !options.goes_on(seed, seeds, ends_at) {
+                    if !options.goes_on(seed, seeds, deadline) {
                         return;
                     }
                     let plan = options.plan(seed);
@@ -241,8 +241,8 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
 
 /// Checks that each of these known bugs is detected when it is reintroduced. Several searches run in parallel.
 fn hunt_all(options: &Options) -> bool {
-    let (next, ends_at) = (AtomicUsize::new(0), options.ends_at());
-    let is_over = || ends_at.is_some_and(|at| Instant::now() >= at);
+    let (next, deadline) = (AtomicUsize::new(0), options.deadline());
+    let is_over = || deadline.is_some_and(|at| Instant::now() >= at);
     let hunt_some = || {
         let mut none_escaped = true;
         while let Some(plant) = options.plants.get(next.fetch_add(1, Ordering::Relaxed)) {

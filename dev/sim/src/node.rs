@@ -188,7 +188,7 @@ pub struct Slot {
     pub free_at: Time,
     /// Consecutive ticks that did not move the deadline.
     pub idle_ticks: u32,
-    pub gone: bool,
+    pub is_finished: bool,
 }
 
 /// A running process.
@@ -211,7 +211,7 @@ impl Live {
             next: Time::MAX,
             free_at: now,
             idle_ticks: 0,
-            gone: false,
+            is_finished: false,
         };
         let (broker, mailboxes) = Mailboxes::of(parts);
         Live {
@@ -297,7 +297,7 @@ impl Live {
         let finished = self.held(slot).is_finished();
         let state = &mut self.slots[slot];
         state.idle_ticks = if spins { state.idle_ticks + 1 } else { 0 };
-        state.gone |= finished;
+        state.is_finished |= finished;
     }
 
     /// Stops the background work on the logs.
@@ -317,7 +317,7 @@ impl Live {
 
     /// When a mailbox should run: now, at its deadline, or never.
     pub fn next_step(&mut self, slot: usize) -> Option<NextStep> {
-        if self.slots[slot].gone {
+        if self.slots[slot].is_finished {
             return None;
         }
         let held = self.held(slot);

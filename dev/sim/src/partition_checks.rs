@@ -115,7 +115,7 @@ pub struct PartitionChecks {
     local_starts: BTreeMap<TopicIdPartition, Offset>,
     /// Where each value was committed.
     places: BTreeMap<u64, (TopicIdPartition, i64)>,
-    pub epochs_led: u64,
+    pub leader_epochs: u64,
     pub(crate) tiers: TierChecks,
     /// Whether log compaction is enabled.
     compacts: bool,
@@ -278,7 +278,7 @@ impl PartitionChecks {
             ..Known::default()
         });
         if begins {
-            self.epochs_led += 1;
+            self.leader_epochs += 1;
             leads(known, node, broker, id, hosted)?;
         }
         let (from, upto) = if begins {

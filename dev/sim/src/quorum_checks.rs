@@ -46,7 +46,7 @@ pub struct QuorumChecks {
     /// The image at each offset, as the first node published it.
     images: BTreeMap<i64, Image>,
     /// Where each voter's log ended when it was last looked at.
-    ends: BTreeMap<usize, Offset>,
+    end_offsets: BTreeMap<usize, Offset>,
     /// When a node last heard from each voter: (node, voter).
     last_seen: BTreeMap<(usize, usize), Time>,
     /// Since when a node leads these voters, and where its log ended then.
@@ -69,7 +69,7 @@ impl QuorumChecks {
         let raft = live.quorum().raft();
         let leads = (raft.role_name() == "leader").then(|| raft.leader_and_epoch().epoch.0);
         let image = live.broker.view.image();
-        self.ends.insert(node.index, raft.log().end_offset());
+        self.end_offsets.insert(node.index, raft.log().end_offset());
         let before = self.replicas.get(&node.index).copied();
         let before = before.filter(|replica| replica.life == node.life);
         let image_at = image.provenance.offset;
@@ -204,7 +204,7 @@ impl QuorumChecks {
     fn held_by_majority(&self, node: &Node, nodes: &[Node], raft: &Raft, upto: Offset) -> Check {
         let voters = raft.voters();
         let is_voter = |n: &&Node| voters.iter().any(|v| v.key.id.0 == n.id());
-        let holds = |n: &&Node| self.ends.get(&n.index).is_some_and(|end| *end >= upto);
+        let holds = |n: &&Node| self.end_offsets.get(&n.index).is_some_and(|end| *end >= upto);
         let held = nodes.iter().filter(is_voter).filter(holds).count();
         if held * 2 > voters.len() {
             Ok(())

@@ -20,7 +20,7 @@ pub struct Signs {
     partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
     unfenced: BTreeSet<i32>,
     /// Each node's log end offsets at the last check.
-    ends: BTreeMap<(usize, TopicIdPartition), Offset>,
+    end_offsets: BTreeMap<(usize, TopicIdPartition), Offset>,
     /// The partition of the first trigger. Later triggers must occur on the same one.
     chosen: Option<TopicIdPartition>,
     /// Whether fault injection has ended.
@@ -97,7 +97,7 @@ impl World {
     /// Detects a follower that has just truncated a log, and injects every fault that waits for that.
     pub fn look_who_cuts(&mut self, node: usize) {
         if !self.signs.waits_for(Sign::Cuts) {
-            return self.signs.ends.clear();
+            return self.signs.end_offsets.clear();
         }
         let Some(live) = &self.nodes[node].live else {
             return;
@@ -105,7 +105,7 @@ impl World {
         let mut cuts = false;
         for (id, hosted) in live.broker.partitions.all_open() {
             let end = hosted.partition.offsets().log_end;
-            let before = self.signs.ends.insert((node, id), end);
+            let before = self.signs.end_offsets.insert((node, id), end);
             cuts |= before.is_some_and(|before| end < before);
         }
         let faults = if cuts {
@@ -126,7 +126,7 @@ impl World {
             .as_ref()
             .filter(|_| self.signs.waits_for(sign));
         let mut all = live.into_iter().flat_map(Live::coordinated);
-        if all.any(|led| led.mailbox == mailbox && led.is_appending) {
+        if all.any(|coordinated| coordinated.mailbox == mailbox && coordinated.is_appending) {
             self.seen_on(sign, node);
         }
     }

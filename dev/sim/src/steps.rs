@@ -290,7 +290,7 @@ impl World {
             live.broker.partitions.begin_stop();
             live.stop_work(now, out);
             for slot in &mut live.slots[QUORUM + 1..] {
-                slot.gone = true;
+                slot.is_finished = true;
             }
             live.left = true;
             live.broker.partitions.close(now);
@@ -312,7 +312,7 @@ impl World {
         let Some(live) = &self.nodes[node].live else {
             return;
         };
-        if live.left && live.slots[QUORUM].gone {
+        if live.left && live.slots[QUORUM].is_finished {
             self.stopped(node);
         }
     }

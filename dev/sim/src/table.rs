@@ -161,8 +161,8 @@ impl Table {
     /// [5]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
     pub fn check_cleaned(&self, before: &Kept, after: &Kept, who: &str) -> Check {
         for (key, last) in self.last() {
-            let is_gone = before.contains_key(&last.offset) && !after.contains_key(&last.offset);
-            if !last.deletes || !is_gone {
+            let is_removed = before.contains_key(&last.offset) && !after.contains_key(&last.offset);
+            if !last.deletes || !is_removed {
                 continue;
             }
             let mut older = after.range(..last.offset);
@@ -186,8 +186,8 @@ impl Table {
             self.take(batch, who)
         })?;
         let last = self.last().into_iter();
-        let mut gone = last.filter(|(_, last)| !last.deletes && !offsets.contains(&last.offset));
-        match gone.next() {
+        let mut missing = last.filter(|(_, last)| !last.deletes && !offsets.contains(&last.offset));
+        match missing.next() {
             None => Ok(()),
             Some((key, last)) => broken(
                 "last-values-stay",

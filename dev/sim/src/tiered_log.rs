@@ -48,7 +48,7 @@ impl Segment {
 
 /// The log of one epoch's leader.
 #[derive(Debug, Default)]
-struct Led {
+struct LeaderLog {
     /// The first offset of each epoch.
     epochs: BTreeMap<Offset, Epoch>,
     high_watermark: Offset,
@@ -61,7 +61,7 @@ pub struct TieredLog {
     /// Whether its topic allows unclean elections.
     pub is_unclean: bool,
     batches: BTreeMap<(Offset, Epoch), Committed>,
-    leaders: BTreeMap<Epoch, Led>,
+    leaders: BTreeMap<Epoch, LeaderLog>,
     /// The highest log start offset of any replica.
     pub start: Offset,
     /// The highest last stable offset of any replica.
@@ -95,11 +95,11 @@ impl TieredLog {
         let from = if !self.is_unclean {
             self.end()
         } else if role.is_leader {
-            let led = self.leaders.entry(role.leader_epoch).or_default();
+            let leader_log = self.leaders.entry(role.leader_epoch).or_default();
             let epochs = reader.epochs();
             let starts = epochs.entries().iter().map(|e| (e.start_offset, e.epoch));
-            led.epochs = starts.collect();
-            std::mem::replace(&mut led.high_watermark, at.high_watermark)
+            leader_log.epochs = starts.collect();
+            std::mem::replace(&mut leader_log.high_watermark, at.high_watermark)
         } else {
             return Ok(());
         };
@@ -130,7 +130,7 @@ impl TieredLog {
     pub fn end(&self) -> Offset {
         let latest = self.leaders.last_key_value();
         let last = self.batches.last_key_value();
-        let end = latest.map(|(_, led)| led.high_watermark);
+        let end = latest.map(|(_, leader_log)| leader_log.high_watermark);
         let end = end.or(last.map(|(_, batch)| batch.header.next_offset()));
         end.unwrap_or_default()
     }
@@ -179,8 +179,8 @@ impl TieredLog {
             return Some(false);
         }
         let mut later = self.batches.range((header.next_offset(), Epoch(0))..);
-        let ends = |of: &BatchHeader| of.is_control() && of.producer_id() == header.producer_id();
-        let marker = later.find(|(_, batch)| ends(&batch.header));
+        let is_marker = |of: &BatchHeader| of.is_control() && of.producer_id() == header.producer_id();
+        let marker = later.find(|(_, batch)| is_marker(&batch.header));
         marker.map(|(_, marker)| marker.is_abort_marker)
     }
 

@@ -132,7 +132,7 @@ pub struct Figures {
     /// Records that a share group's members finished.
     pub shared: u64,
     pub elections: u64,
-    pub epochs_led: u64,
+    pub leader_epochs: u64,
     pub images_compared: u64,
 }
 
@@ -150,7 +150,7 @@ impl fmt::Display for Figures {
             self.offset_commits,
             self.shared,
             self.elections,
-            self.epochs_led,
+            self.leader_epochs,
             self.images_compared
         )
     }
@@ -334,7 +334,7 @@ impl World {
         self.figures.shared = done("sharer");
         self.figures.messages = self.net.sent;
         self.figures.elections = self.quorum_checks.elections;
-        self.figures.epochs_led = self.partition_checks.epochs_led;
+        self.figures.leader_epochs = self.partition_checks.leader_epochs;
         self.figures.images_compared = self.quorum_checks.images_compared;
     }
 

@@ -230,9 +230,9 @@ pub fn check(files: &[TextFile]) -> Result<Vec<String>, String> {
     let new = new.map(|arrow| {
         format!("{arrow}: a folder uses only those below it, and has its own types' methods")
     });
-    let gone = listed.difference(&found);
-    let gone = gone.map(|arrow| format!("{arrow}: is no more; run cargo xtask arrows --update"));
-    Ok(new.chain(gone).chain(without_floor(files)).collect())
+    let obsolete = listed.difference(&found);
+    let obsolete = obsolete.map(|arrow| format!("{arrow}: is no more; run cargo xtask arrows --update"));
+    Ok(new.chain(obsolete).chain(without_floor(files)).collect())
 }
 
 /// Regenerates the list of exceptions. Review the diff afterwards.

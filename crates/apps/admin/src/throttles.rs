@@ -82,7 +82,7 @@ mod tests {
     use crate::reassignments::Reassignment;
 
     #[test]
-    fn what_is_copied_is_throttled_at_both_ends() {
+    fn moves_are_throttled_at_source_and_destination() {
         let tp = |p| ("t".to_owned(), p);
         let ongoing = Reassignment {
             replicas: vec![1, 2, 3],

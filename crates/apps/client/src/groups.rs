@@ -44,7 +44,7 @@ pub struct Group {
     pub members: Vec<Member>,
     /// Committed offsets with their leader epochs (−1: none).
     pub committed: BTreeMap<TopicPartition, (i64, i32)>,
-    pub ends: BTreeMap<TopicPartition, i64>,
+    pub end_offsets: BTreeMap<TopicPartition, i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -369,22 +369,22 @@ pub async fn add_offsets(client: &mut Client, group: &mut Group) -> Result<(), E
         return Ok(());
     }
     let topics: Vec<Str> = topics.into_iter().collect();
-    let ends = client.retry("listOffsets", async |client: &mut Client| {
+    let end_offsets = client.retry("listOffsets", async |client: &mut Client| {
         client.metadata_once(Some(&topics), false).await?;
-        let led = partitions.iter().filter(|(topic, partition)| {
+        let with_leader = partitions.iter().filter(|(topic, partition)| {
             let leader = client
                 .topic(topic)
                 .and_then(|t| t.partitions.get(partition));
             leader.is_some_and(|leader| leader.node >= 0)
         });
-        let requested: BTreeMap<TopicPartition, i64> = led.map(|tp| (tp.clone(), -1)).collect();
+        let requested: BTreeMap<TopicPartition, i64> = with_leader.map(|tp| (tp.clone(), -1)).collect();
         list_offsets(client, &requested, false).await
     });
-    let ends = ends
+    let end_offsets = end_offsets
         .await?
         .into_iter()
         .map(|(tp, (offset, _))| (tp, offset));
-    group.ends = ends.collect();
+    group.end_offsets = end_offsets.collect();
     Ok(())
 }
 

@@ -86,7 +86,7 @@ impl Render for Lag {
 /// The end offsets of partitions, and what follows the offsets of some groups.
 #[derive(Debug, Default)]
 pub struct Lags {
-    pub ends: BTreeMap<Partition, i64>,
+    pub end_offsets: BTreeMap<Partition, i64>,
     /// The timestamp of the next record, or `None` if there is no record up to the end.
     next: BTreeMap<Position, Option<i64>>,
 }
@@ -122,11 +122,11 @@ impl Lags {
         {
             return lags;
         }
-        lags.ends = queries::offsets(client, &partitions, Time::End)
+        lags.end_offsets = queries::offsets(client, &partitions, Time::End)
             .await
             .unwrap_or_default();
         let distance =
-            |(partition, offset): &Position| lags.ends.get(partition).map_or(0, |end| end - offset);
+            |(partition, offset): &Position| lags.end_offsets.get(partition).map_or(0, |end| end - offset);
         let mut behind: Vec<Position> = positions.into_iter().collect();
         behind.retain(|position| (1..=distance_max).contains(&distance(position)));
         behind.sort_by_key(distance);
@@ -171,7 +171,7 @@ impl Lags {
                     };
                     bytes += peek::batches(&data).len();
                     let before = (search.offset, search.is_read_committed);
-                    let next = search.advance(&position.0, &data, self.ends[&position.0]);
+                    let next = search.advance(&position.0, &data, self.end_offsets[&position.0]);
                     has_progressed |=
                         next.is_some() || before != (search.offset, search.is_read_committed);
                     match next {
@@ -185,7 +185,7 @@ impl Lags {
 
     pub fn of(&self, partition: &Partition, offset: i64) -> Lag {
         let mut lag = Lag::default();
-        match self.ends.get(partition) {
+        match self.end_offsets.get(partition) {
             None => lag.unknown = 1,
             Some(end) if *end < offset => lag.beyond_end = 1,
             Some(end) => {

@@ -144,7 +144,7 @@ pub async fn rates(client: &mut Client, partitions: Vec<Partition>) -> BTreeMap<
 
 async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMap<Partition, f64> {
     const SECONDS: i64 = 60;
-    let ends = offsets(client, partitions, Time::End)
+    let end_offsets = offsets(client, partitions, Time::End)
         .await
         .unwrap_or_default();
     let minute_ago = Time::At(now_millis() - SECONDS * 1000);
@@ -156,7 +156,7 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
         let records = begin.map_or(0, |begin| end - begin);
         (partition.clone(), records as f64 / SECONDS as f64)
     };
-    ends.iter()
+    end_offsets.iter()
         .filter(|(partition, _)| before.contains_key(*partition))
         .map(rate)
         .collect()
@@ -182,10 +182,10 @@ pub async fn offsets(
         Time::End => -1,
         Time::At(millis) => millis.max(0),
     };
-    let led = partitions
+    let with_leader = partitions
         .iter()
         .filter(|(topic, partition)| client.leader(topic, *partition).is_ok());
-    let requested = led.map(|partition| (partition.clone(), time)).collect();
+    let requested = with_leader.map(|partition| (partition.clone(), time)).collect();
     let found = list_offsets(client, &requested, false).await?;
     Ok(found
         .into_iter()

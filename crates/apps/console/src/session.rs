@@ -38,7 +38,7 @@ pub struct Session {
     /// The token in each of the session's forms, which other sites cannot know.
     pub form_token: String,
     /// Whether the user logged in and can therefore log out.
-    pub ends: bool,
+    pub can_log_out: bool,
     /// Notices for the next page, by the key in its query.
     notices: Arc<Mutex<VecDeque<(String, String)>>>,
 }
@@ -48,7 +48,7 @@ impl Session {
     pub fn new(
         login: Option<(&str, &str)>,
         config: ClientConfig,
-        ends: bool,
+        can_log_out: bool,
     ) -> io::Result<Arc<Session>> {
         let basic =
             |(user, password)| format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
@@ -59,7 +59,7 @@ impl Session {
             config,
             schemas: None,
             form_token: random::token()?,
-            ends,
+            can_log_out,
             notices: Arc::default(),
         }))
     }

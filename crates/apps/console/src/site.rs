@@ -130,8 +130,8 @@ impl Site {
     fn log_out(&self, request: &Request) -> Response {
         self.sessions
             .end(self.cookie_of(request).unwrap_or_default());
-        let gone = self.cookie(request, "", "; Max-Age=0");
-        Response::see_other("/").with("set-cookie", &gone)
+        let expired = self.cookie(request, "", "; Max-Age=0");
+        Response::see_other("/").with("set-cookie", &expired)
     }
 
     fn cookie(&self, request: &Request, id: &str, more: &str) -> String {

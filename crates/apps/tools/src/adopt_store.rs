@@ -162,10 +162,10 @@ async fn read_metadata(properties: &Properties) -> Result<BTreeMap<i32, Shard>, 
     let all = partitions(&mut client).await?.into_values();
     let own = all.filter(|(topic, _)| *topic == TOPIC).collect();
     let starts = offsets(&mut client, &own, EARLIEST).await?;
-    let mut ends = offsets(&mut client, &own, LATEST).await?;
-    ends.retain(|partition, end| starts[partition] < *end);
+    let mut end_offsets = offsets(&mut client, &own, LATEST).await?;
+    end_offsets.retain(|partition, end| starts[partition] < *end);
     let mut shards = BTreeMap::<i32, Shard>::new();
-    let from = ends
+    let from = end_offsets
         .keys()
         .map(|it| (it.clone(), Start::Offset(starts[it])));
     let subscription = Subscription::Partitions(from.collect());
@@ -174,7 +174,7 @@ async fn read_metadata(properties: &Properties) -> Result<BTreeMap<i32, Shard>, 
         "none".into(),
     )]))?;
     let mut consumer = Consumer::new(client, config, subscription)?;
-    while !ends.is_empty() {
+    while !end_offsets.is_empty() {
         let Some(record) = consumer
             .next((Instant::now() + READ_TIMEOUT).into())
             .await?
@@ -187,11 +187,11 @@ async fn read_metadata(properties: &Properties) -> Result<BTreeMap<i32, Shard>, 
             shards.entry(record.partition).or_default().apply(&value);
         }
         let partition = (record.topic, record.partition);
-        if ends
+        if end_offsets
             .get(&partition)
             .is_some_and(|end| record.offset + 1 >= *end)
         {
-            ends.remove(&partition);
+            end_offsets.remove(&partition);
         }
     }
     Ok(shards)
@@ -289,8 +289,8 @@ async fn give_up(
     properties: &Properties,
     losses: &Losses,
 ) -> Result<(), Error> {
-    let ends = losses.gaps.iter().map(|(it, (_, end))| (it.clone(), *end));
-    for result in delete_records::delete(client, &ends.collect())
+    let gap_ends = losses.gaps.iter().map(|(it, (_, end))| (it.clone(), *end));
+    for result in delete_records::delete(client, &gap_ends.collect())
         .await
         .into_values()
     {
@@ -339,7 +339,7 @@ mod tests {
     #[test]
     fn a_log_is_kept_from_the_end_of_its_last_gap() {
         let ranges = vec![(0, 9), (20, 29), (25, 44), (40, 49), (70, 79)];
-        let ends = [5, 15, 50, 51, 80].map(|start| end_of_last_gap(ranges.clone(), start));
-        assert_eq!(ends, [0, 15, 20, 51, 70]);
+        let log_starts = [5, 15, 50, 51, 80].map(|start| end_of_last_gap(ranges.clone(), start));
+        assert_eq!(log_starts, [0, 15, 20, 51, 70]);
     }
 }

@@ -154,13 +154,13 @@ fn last_metadata(dir: &Path) -> Result<Image, String> {
     let mut names: Vec<String> = names.flat_map(|name| name.into_string()).collect();
     names.sort();
     // A snapshot's name starts with the offset at which the log continues.
-    let ends = names.iter().filter_map(|name| {
+    let snapshots = names.iter().filter_map(|name| {
         let offset = name.strip_suffix(".checkpoint")?.split('-').next()?;
         Some((offset.parse().ok().filter(|offset| *offset > 0)?, name))
     });
     let mut loader = Loader::default();
     let mut end = Offset::ZERO;
-    if let Some((offset, name)) = ends.max() {
+    if let Some((offset, name)) = snapshots.max() {
         replay(&mut loader, &dir.join(name), Offset::ZERO)?;
         end = Offset(offset);
     }

@@ -141,7 +141,7 @@ impl Reader {
     }
 
     /// Completes when the reader has closed the pipe.
-    pub async fn gone(&self) {
+    pub async fn closed(&self) {
         match &self.0 {
             Some(stdout) => drop(stdout.ready(Interest::ERROR).await),
             None => std::future::pending().await,

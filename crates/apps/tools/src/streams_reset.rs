@@ -343,10 +343,10 @@ async fn plan_of(
         Some(Strategy::File(plans)) => plans.into_values().flatten().collect(),
     };
     let starts = look_up(client, partitions, EARLIEST).await?;
-    let ends = look_up(client, partitions, LATEST).await?;
+    let end_offsets = look_up(client, partitions, LATEST).await?;
     let mut plan = Plan::new();
     for tp in partitions {
-        let (start, end) = (starts[tp], ends[tp]);
+        let (start, end) = (starts[tp], end_offsets[tp]);
         let Some(&offset) = targets.get(tp) else {
             let text = format!("the file has no entry for {}-{}", tp.0, tp.1);
             return Err(failed(text));
@@ -386,7 +386,7 @@ async fn at(
 
 /// Whether the name matches those of an application's internal topics.
 pub fn is_internal(name: &str, application: &str) -> bool {
-    let ends = [
+    let suffixes = [
         "-changelog",
         "-repartition",
         "-subscription-registration-topic",
@@ -405,7 +405,7 @@ pub fn is_internal(name: &str, application: &str) -> bool {
     let own = name
         .strip_prefix(application)
         .is_some_and(|rest| rest.starts_with('-'));
-    own && (ends.iter().any(|end| name.ends_with(end)) || joins.into_iter().any(numbered))
+    own && (suffixes.iter().any(|end| name.ends_with(end)) || joins.into_iter().any(numbered))
 }
 
 /// The topics that may belong to another application with a longer name. For example, `shop-v2-x-changelog` belongs to `shop-v2`

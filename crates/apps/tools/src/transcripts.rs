@@ -300,7 +300,7 @@ fn group(state: &str) -> Group {
             offset("alpha:1", 5, -1),
             offset("gone:0", 9, 2),
         ]),
-        ends: partitions("alpha:0,alpha:1,alpha:2")
+        end_offsets: partitions("alpha:0,alpha:1,alpha:2")
             .into_iter()
             .map(|tp| (tp, 8))
             .collect(),

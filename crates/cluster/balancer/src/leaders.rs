@@ -12,23 +12,23 @@ struct Leaders<'a> {
     placement: &'a mut Placement,
     counts: Vec<u32>,
     /// For each broker, the partitions that it leads and that may be reordered.
-    led: Vec<BTreeSet<PartitionIndex>>,
+    leader_partitions: Vec<BTreeSet<PartitionIndex>>,
 }
 
 pub(crate) fn even_out(placement: &mut Placement) {
-    let mut led = vec![BTreeSet::new(); placement.brokers.len()];
+    let mut leader_partitions = vec![BTreeSet::new(); placement.brokers.len()];
     for (partition, index) in placement.partitions.iter().zip(0..) {
         if let Some(leader) = partition.replicas.first()
             && (partition.is_movable || partition.is_changed())
         {
-            led[*leader].insert(index);
+            leader_partitions[*leader].insert(index);
         }
     }
     let counts = placement.loads().iter().map(|load| load.leaders).collect();
     let mut leaders = Leaders {
         placement,
         counts,
-        led,
+        leader_partitions,
     };
     leaders.hand_over_directly();
     leaders.hand_over_in_chains();
@@ -55,8 +55,8 @@ impl Leaders<'_> {
             .position(|broker| *broker == to)
             .expect("the successor is a replica");
         replicas.swap(0, position);
-        self.led[from].remove(&partition);
-        self.led[to].insert(partition);
+        self.leader_partitions[from].remove(&partition);
+        self.leader_partitions[to].insert(partition);
         self.counts[from] -= 1;
         self.counts[to] += 1;
     }
@@ -69,7 +69,7 @@ impl Leaders<'_> {
             .map(|broker| self.counts[*broker])
             .sum::<u32>()
             / targets.len().max(1) as u32;
-        let mut partitions: Vec<PartitionIndex> = self.led.iter().flatten().copied().collect();
+        let mut partitions: Vec<PartitionIndex> = self.leader_partitions.iter().flatten().copied().collect();
         // Partitions that move anyway go first. The multiplier scatters the rest, so that every topic takes part.
         partitions.sort_by_cached_key(|index| {
             (
@@ -117,7 +117,7 @@ impl Leaders<'_> {
         let mut reached = BTreeSet::from([from]);
         let mut queue = VecDeque::from([from]);
         while let Some(broker) = queue.pop_front() {
-            let edges = self.led[broker]
+            let edges = self.leader_partitions[broker]
                 .iter()
                 .flat_map(|&partition| self.successors(partition).map(move |to| (partition, to)));
             for (partition, to) in edges {

@@ -619,7 +619,7 @@ impl Controller {
     pub fn on_log_ends(
         &mut self,
         query: &LogEndQuery,
-        ends: &BTreeMap<TopicIdPartition, LogEnd>,
+        log_ends: &BTreeMap<TopicIdPartition, LogEnd>,
         now: Now,
     ) {
         if let Some(history) = self.comparing.brokers.get_mut(&query.broker) {
@@ -628,7 +628,7 @@ impl Controller {
         for queried in &query.partitions {
             let compared = self.comparing.partitions.get_mut(&queried.id);
             let compared = compared.filter(|c| c.leader_epoch == queried.leader_epoch);
-            if let (Some(compared), Some(end)) = (compared, ends.get(&queried.id)) {
+            if let (Some(compared), Some(end)) = (compared, log_ends.get(&queried.id)) {
                 let reported = (query.broker_epoch, *end);
                 compared.log_ends.insert(query.broker, reported);
             }

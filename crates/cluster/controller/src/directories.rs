@@ -29,12 +29,12 @@ impl Controller {
             return;
         };
         let known = registration.directories.iter().copied();
-        let (gone, left): (Vec<Uuid>, Vec<Uuid>) = known.partition(|d| offline.contains(d));
-        if gone.is_empty() || !self.version().supports_directory_assignment() {
+        let (failed, left): (Vec<Uuid>, Vec<Uuid>) = known.partition(|d| offline.contains(d));
+        if failed.is_empty() || !self.version().supports_directory_assignment() {
             return;
         }
         reached("replicas of a failed log directory leave the ISR");
-        for directory in gone {
+        for directory in failed {
             let partitions = self.state.index.in_directory(directory);
             self.update_leaders(removed(broker), partitions, records);
         }

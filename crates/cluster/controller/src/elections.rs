@@ -67,8 +67,8 @@ impl Controller {
         partitions: impl IntoIterator<Item = TopicIdPartition>,
         records: &mut RecordList,
     ) {
-        let gone = |r: i32| Some(r) == event.removed || Some(r) == event.unclean;
-        let is_live = |r: i32| !gone(r) && (Some(r) == event.added || self.state.is_active(r));
+        let is_removed = |r: i32| Some(r) == event.removed || Some(r) == event.unclean;
+        let is_live = |r: i32| !is_removed(r) && (Some(r) == event.added || self.state.is_active(r));
         for key in partitions {
             let (Some(topic), Some(partition)) =
                 (self.state.topic(key.topic_id), self.state.partition(key))
@@ -81,7 +81,7 @@ impl Controller {
                     change.election = ElectionKind::Unclean;
                 }
                 change.unclean_shutdown.extend(event.unclean);
-                change.isr.retain(|r| !gone(*r));
+                change.isr.retain(|r| !is_removed(*r));
             });
             if let Some((record, version)) = change {
                 records.push(record, version);

@@ -56,7 +56,7 @@ pub(crate) struct Heartbeats {
     /// The last heartbeat by broker id and broker epoch, since a session belongs to one registration.
     contacts: BTreeMap<(i32, i64), Instant>,
     /// Sessions that expire early because the broker's process has exited.
-    gone: BTreeSet<(i32, i64)>,
+    exited: BTreeSet<(i32, i64)>,
 }
 
 /// A broker is considered silent after the session timeout divided by this number.
@@ -68,7 +68,7 @@ impl Heartbeats {
             session_timeout,
             brokers: BTreeMap::new(),
             contacts: BTreeMap::new(),
-            gone: BTreeSet::new(),
+            exited: BTreeSet::new(),
         };
         for broker in image.cluster.brokers.values() {
             heartbeats.register(broker.id, broker.fenced);
@@ -81,13 +81,13 @@ impl Heartbeats {
 
     pub fn contact(&mut self, broker: i32, epoch: i64, now: Instant) {
         self.contacts.insert((broker, epoch), now);
-        self.gone.remove(&(broker, epoch));
+        self.exited.remove(&(broker, epoch));
     }
 
     /// Ends a session, so that the restarted broker can register immediately.
     pub fn end_session(&mut self, broker: i32, epoch: i64) {
         self.contacts.remove(&(broker, epoch));
-        self.gone.remove(&(broker, epoch));
+        self.exited.remove(&(broker, epoch));
     }
 
     fn is_silent(&self, contact: Instant, now: Instant) -> bool {
@@ -107,21 +107,21 @@ impl Heartbeats {
 
     /// Expires the sessions of a broker whose process has probably exited: it sent no heartbeat since its connection
     /// was lost or, if that time is unknown, it is silent. Returns whether there was a session.
-    pub fn presume_gone(&mut self, broker: i32, lost_at: Option<Instant>, now: Instant) -> bool {
+    pub fn presume_exited(&mut self, broker: i32, lost_at: Option<Instant>, now: Instant) -> bool {
         let of_broker = self.contacts.range((broker, i64::MIN)..=(broker, i64::MAX));
         let silent = of_broker.filter(|(_, at)| match lost_at {
             Some(lost_at) => **at <= lost_at,
             None => self.is_silent(**at, now),
         });
         let silent: Vec<_> = silent.map(|(key, _)| *key).collect();
-        self.gone.extend(&silent);
+        self.exited.extend(&silent);
         !silent.is_empty()
     }
 
     pub fn has_session(&self, broker: i32, epoch: i64, now: Instant) -> bool {
         let contact = self.contacts.get(&(broker, epoch));
-        let gone = self.gone.contains(&(broker, epoch));
-        contact.is_some_and(|at| !gone && !self.is_expired(*at, now))
+        let has_exited = self.exited.contains(&(broker, epoch));
+        contact.is_some_and(|at| !has_exited && !self.is_expired(*at, now))
     }
 
     fn is_expired(&self, contact: Instant, now: Instant) -> bool {
@@ -140,7 +140,7 @@ impl Heartbeats {
         let expired = self
             .contacts
             .iter()
-            .find(|(key, at)| self.gone.contains(*key) || self.is_expired(**at, now));
+            .find(|(key, at)| self.exited.contains(*key) || self.is_expired(**at, now));
         let (broker, epoch) = *expired?.0;
         self.end_session(broker, epoch);
         Some((broker, epoch))
@@ -300,15 +300,15 @@ mod tests {
         heartbeats.contact(2, 8, Instant::from_millis(3000));
         let (early, at) = (Instant::from_millis(4000), Instant::from_millis(4001));
         assert!(
-            !heartbeats.presume_gone(1, None, early) && heartbeats.silent(early).next().is_none()
+            !heartbeats.presume_exited(1, None, early) && heartbeats.silent(early).next().is_none()
         );
         assert!(heartbeats.silent(at).eq([1]));
-        assert!(heartbeats.presume_gone(1, None, at) && !heartbeats.presume_gone(2, None, at));
+        assert!(heartbeats.presume_exited(1, None, at) && !heartbeats.presume_exited(2, None, at));
         // A heartbeat before the fencing shows that the broker is alive.
         heartbeats.contact(1, 7, at);
         assert_eq!(heartbeats.take_expired(at), None);
         let later = Instant::from_millis(8000);
-        assert!(heartbeats.presume_gone(1, None, later));
+        assert!(heartbeats.presume_exited(1, None, later));
         assert!(!heartbeats.has_session(1, 7, later));
         assert_eq!(heartbeats.take_expired(later), Some((1, 7)));
         assert_eq!(heartbeats.take_expired(later), None);
@@ -319,9 +319,9 @@ mod tests {
         let mut heartbeats = heartbeats(&[1]);
         let (lost, after) = (Instant::from_millis(1000), Instant::from_millis(1001));
         heartbeats.contact(1, 7, after);
-        assert!(!heartbeats.presume_gone(1, Some(lost), after));
+        assert!(!heartbeats.presume_exited(1, Some(lost), after));
         heartbeats.contact(1, 7, lost);
-        assert!(heartbeats.presume_gone(1, Some(lost), after));
+        assert!(heartbeats.presume_exited(1, Some(lost), after));
         assert_eq!(heartbeats.take_expired(after), Some((1, 7)));
     }
 }

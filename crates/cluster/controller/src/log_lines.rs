@@ -66,7 +66,7 @@ struct ChangeLog {
     features: Vec<String>,
     brokers: Vec<String>,
     /// Partitions by their new leader.
-    led: BTreeMap<i32, Partitions>,
+    by_leader: BTreeMap<i32, Partitions>,
     unclean: Partitions,
     replaced: Vec<String>,
 }
@@ -149,7 +149,7 @@ impl ChangeLog {
             let key = TopicIdPartition::new(record.topic_id, record.partition_id);
             let before = state.partition(key).map(|partition| partition.leader);
             if before != Some(record.leader) {
-                add_to(self.led.entry(record.leader).or_default());
+                add_to(self.by_leader.entry(record.leader).or_default());
             }
         }
         if record.leader_recovery_state == LeaderRecoveryState::Recovering.value() {
@@ -206,7 +206,7 @@ impl ChangeLog {
             let named = resource_name(resource);
             format!("{named}: {}", named_of(changes))
         });
-        let led = self.led.iter().map(|(leader, partitions)| match *leader {
+        let by_leader = self.by_leader.iter().map(|(leader, partitions)| match *leader {
             NO_LEADER => format!("no leader for {}", by_topic(partitions)),
             leader => format!("broker {leader} leads {}", by_topic(partitions)),
         });
@@ -229,7 +229,7 @@ impl ChangeLog {
         add_line("replicas were reassigned", self.replaced);
         let plain = |text| LogLine { text, warns: false };
         lines.extend(self.brokers.into_iter().map(plain));
-        lines.extend(led.map(plain));
+        lines.extend(by_leader.map(plain));
         if !self.unclean.is_empty() {
             let text = format!(
                 "unclean election: the new leader was not in sync, and records that only other replicas have may be lost: {}",

@@ -243,8 +243,8 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     /// Raises the leader epoch if a replica is removed, so that the replica learns about it.
     fn bump_epoch_for_reassignment(&self, record: &mut PartitionChangeRecord) {
-        let gone = |r: &i32| !self.replicas.contains(r);
-        if record.leader == NO_LEADER_CHANGE && self.partition.replicas.iter().any(gone) {
+        let is_removed = |r: &i32| !self.replicas.contains(r);
+        if record.leader == NO_LEADER_CHANGE && self.partition.replicas.iter().any(is_removed) {
             record.leader = self.partition.leader;
         }
     }

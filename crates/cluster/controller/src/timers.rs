@@ -96,7 +96,7 @@ impl Timers {
 
 impl Controller {
     /// Brokers without a heartbeat for a third of their session timeout. If the owner detects that such a broker has
-    /// exited, it calls [`Controller::presume_gone`].
+    /// exited, it calls [`Controller::presume_exited`].
     pub fn silent_brokers(&self, now: Now) -> Vec<i32> {
         self.heartbeats.silent(now.mono).collect()
     }
@@ -109,8 +109,8 @@ impl Controller {
     /// Expires the session of a broker whose address refuses connections, provided that it sent no heartbeat since the
     /// connection was lost or, if that time is unknown, it is silent. The broker is then fenced as after a session
     /// timeout, unless a heartbeat shows that it is alive. Returns whether there was a session.
-    pub fn presume_gone(&mut self, broker: i32, lost_at: Option<Instant>, now: Now) -> bool {
-        let ended = self.heartbeats.presume_gone(broker, lost_at, now.mono);
+    pub fn presume_exited(&mut self, broker: i32, lost_at: Option<Instant>, now: Now) -> bool {
+        let ended = self.heartbeats.presume_exited(broker, lost_at, now.mono);
         if ended {
             self.timers.fence_brokers_at(now.mono);
         }

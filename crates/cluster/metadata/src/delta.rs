@@ -78,9 +78,9 @@ impl Delta {
 
     /// The deleted topics, as they were.
     pub fn deleted_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        let is_gone = |id: &&Uuid| self.image.topics.get(**id).is_none();
-        let gone = self.changes.topics.iter().filter(is_gone);
-        gone.filter_map(|id| self.base.topics.get(*id))
+        let is_deleted = |id: &&Uuid| self.image.topics.get(**id).is_none();
+        let deleted = self.changes.topics.iter().filter(is_deleted);
+        deleted.filter_map(|id| self.base.topics.get(*id))
     }
 
     /// All partitions that have changed, with those of created and deleted topics.

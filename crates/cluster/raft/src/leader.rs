@@ -303,9 +303,9 @@ impl Leader {
     /// Sets the high watermark to the largest offset that a majority has, but only if a record of this epoch is below
     /// it.
     fn raise_high_watermark(&mut self) -> bool {
-        let mut ends: Vec<Option<Offset>> = self.voters.values().map(|state| state.end).collect();
-        ends.sort_by_key(|end| std::cmp::Reverse(*end));
-        let Some(Some(candidate)) = ends.get(self.voters.len() / 2).copied() else {
+        let mut end_offsets: Vec<Option<Offset>> = self.voters.values().map(|state| state.end).collect();
+        end_offsets.sort_by_key(|end| std::cmp::Reverse(*end));
+        let Some(Some(candidate)) = end_offsets.get(self.voters.len() / 2).copied() else {
             return false;
         };
         let rises = candidate > self.epoch_start

@@ -78,10 +78,10 @@ impl<S: Shard, To> Dispatcher<S, To> {
     }
 
     /// The partitions that this front leads and all partitions of the other fronts, in ascending order.
-    pub fn possibly_led(&self) -> Vec<i32> {
+    pub fn candidate_shards(&self) -> Vec<i32> {
         let Owner { index, count } = self.owner;
         let others = (0..self.partitions).filter(|shard| owner_of(*shard, count) != index);
-        let mut shards: Vec<i32> = others.chain(self.runtime.led()).collect();
+        let mut shards: Vec<i32> = others.chain(self.runtime.leader_partitions()).collect();
         shards.sort_unstable();
         shards
     }

@@ -48,8 +48,8 @@ mod tests {
         for count in 1..=4 {
             for brokers in 1..=4 {
                 for first in 0..brokers {
-                    let led = (first..50).step_by(brokers as usize);
-                    let mut owners: Vec<_> = led.map(|p| owner_of(p, count)).collect();
+                    let partitions = (first..50).step_by(brokers as usize);
+                    let mut owners: Vec<_> = partitions.map(|p| owner_of(p, count)).collect();
                     owners.sort_unstable();
                     owners.dedup();
                     assert!(owners.into_iter().eq(0..count), "{count} {brokers} {first}");

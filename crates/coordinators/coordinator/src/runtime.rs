@@ -35,7 +35,7 @@ enum Stage<S: Shard> {
     Failed,
 }
 
-struct LedPartition<S: Shard> {
+struct LeaderPartition<S: Shard> {
     epoch: Epoch,
     stage: Stage<S>,
     /// Its deadline in [`Runtime::deadlines`]; [`Instant::NEVER`] if it has none there.
@@ -47,7 +47,7 @@ pub struct Runtime<S: Shard> {
     options: Options,
     shared: S::Shared,
     prng: Prng,
-    shards: BTreeMap<i32, LedPartition<S>>,
+    shards: BTreeMap<i32, LeaderPartition<S>>,
     /// The next deadline of each shard, sorted so that a request to one shard does not have to scan the others.
     deadlines: BTreeSet<(Instant, i32)>,
 }
@@ -110,7 +110,7 @@ impl<S: Shard> Runtime<S> {
 
     /// Checks that a shard can serve requests. Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`.
     pub fn availability(&self, shard: i32) -> Result<(), ErrorCode> {
-        match self.shards.get(&shard).map(|led| &led.stage) {
+        match self.shards.get(&shard).map(|partition| &partition.stage) {
             Some(Stage::Active(_)) => Ok(()),
             Some(Stage::Loading(_)) => Err(ErrorCode::CoordinatorLoadInProgress),
             Some(Stage::Failed) | None => Err(ErrorCode::NotCoordinator),
@@ -119,18 +119,18 @@ impl<S: Shard> Runtime<S> {
 
     /// The leader epoch of a partition that this node leads.
     pub fn epoch(&self, shard: i32) -> Option<Epoch> {
-        self.shards.get(&shard).map(|led| led.epoch)
+        self.shards.get(&shard).map(|partition| partition.epoch)
     }
 
     /// All partitions that this node leads.
-    pub fn led(&self) -> impl Iterator<Item = i32> + '_ {
+    pub fn leader_partitions(&self) -> impl Iterator<Item = i32> + '_ {
         self.shards.keys().copied()
     }
 
     /// Partitions whose shards are loaded, in ascending order.
     pub fn active(&self) -> impl Iterator<Item = i32> + '_ {
-        let active = |(&shard, led): (&i32, &LedPartition<S>)| {
-            matches!(led.stage, Stage::Active(_)).then_some(shard)
+        let active = |(&shard, partition): (&i32, &LeaderPartition<S>)| {
+            matches!(partition.stage, Stage::Active(_)).then_some(shard)
         };
         self.shards.iter().filter_map(active)
     }
@@ -154,24 +154,24 @@ impl<S: Shard> Runtime<S> {
     /// Keep a shard that is loaded or loading. If there had been another leader in between, [`Event::Resigned`] would
     /// have dropped it. A failed load is repeated in the same epoch too, because the log may not have been open yet.
     fn elected(&mut self, shard: i32, epoch: Epoch, outputs: &mut Vec<Output<S::Task>>) {
-        if let Some(led) = self.shards.get_mut(&shard) {
-            let has_failed = matches!(led.stage, Stage::Failed);
-            if epoch < led.epoch || (epoch == led.epoch && !has_failed) {
+        if let Some(partition) = self.shards.get_mut(&shard) {
+            let has_failed = matches!(partition.stage, Stage::Failed);
+            if epoch < partition.epoch || (epoch == partition.epoch && !has_failed) {
                 return;
             }
-            if let Stage::Active(_) = led.stage {
-                led.epoch = epoch;
+            if let Stage::Active(_) = partition.stage {
+                partition.epoch = epoch;
                 return;
             }
         }
         let stage = Stage::Loading(Slot::new(S::new(shard, &self.shared)));
         let deadline = Instant::NEVER;
-        let led = LedPartition {
+        let partition = LeaderPartition {
             epoch,
             stage,
             deadline,
         };
-        self.shards.insert(shard, led);
+        self.shards.insert(shard, partition);
         outputs.push(Output::Load(shard, epoch));
     }
 
@@ -182,19 +182,19 @@ impl<S: Shard> Runtime<S> {
         now: Now,
         outputs: &mut Vec<Output<S::Task>>,
     ) {
-        let stale = |led: &LedPartition<S>| epoch.is_some_and(|epoch| epoch <= led.epoch);
+        let stale = |partition: &LeaderPartition<S>| epoch.is_some_and(|epoch| epoch <= partition.epoch);
         if self.shards.get(&shard).is_none_or(stale) {
             return;
         }
-        let Some(led) = self.shards.remove(&shard) else {
+        let Some(partition) = self.shards.remove(&shard) else {
             return;
         };
-        self.deadlines.remove(&(led.deadline, shard));
-        if let Stage::Active(slot) | Stage::Loading(slot) = led.stage {
+        self.deadlines.remove(&(partition.deadline, shard));
+        if let Stage::Active(slot) | Stage::Loading(slot) = partition.stage {
             slot.unload(&mut Context {
                 now,
                 prng: &mut self.prng,
-                epoch: led.epoch,
+                epoch: partition.epoch,
                 options: self.options,
                 outputs,
             });
@@ -208,15 +208,15 @@ impl<S: Shard> Runtime<S> {
         records: Vec<LoadedRecord>,
         high_watermark: Offset,
     ) {
-        let Some(led) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
+        let Some(partition) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
             return;
         };
-        let Stage::Loading(slot) = &mut led.stage else {
+        let Stage::Loading(slot) = &mut partition.stage else {
             return;
         };
         if let Err(reason) = slot.load(records, high_watermark) {
             tracing::error!(shard, "failed to load a coordinator partition: {reason}");
-            led.stage = Stage::Failed;
+            partition.stage = Stage::Failed;
         }
     }
 
@@ -228,17 +228,17 @@ impl<S: Shard> Runtime<S> {
         now: Now,
         outputs: &mut Vec<Output<S::Task>>,
     ) {
-        let Some(led) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
+        let Some(partition) = self.shards.get_mut(&shard).filter(|l| l.epoch == epoch) else {
             return;
         };
-        let stage = std::mem::replace(&mut led.stage, Stage::Failed);
+        let stage = std::mem::replace(&mut partition.stage, Stage::Failed);
         let Stage::Loading(slot) = stage else {
-            led.stage = stage;
+            partition.stage = stage;
             return;
         };
         match result {
             Ok(end) => {
-                led.stage = Stage::Active(slot);
+                partition.stage = Stage::Active(slot);
                 self.with(shard, now, outputs, |slot, context| {
                     slot.finish_load(end, context)
                 });
@@ -257,10 +257,10 @@ impl<S: Shard> Runtime<S> {
         outputs: &mut Vec<Output<S::Task>>,
         work: impl FnOnce(&mut Slot<S>, &mut Context<'_, S::Task>) -> Option<Batch>,
     ) {
-        let Some(led) = self.shards.get_mut(&shard) else {
+        let Some(partition) = self.shards.get_mut(&shard) else {
             return;
         };
-        let Stage::Active(slot) = &mut led.stage else {
+        let Stage::Active(slot) = &mut partition.stage else {
             return;
         };
         let batch = work(
@@ -268,19 +268,19 @@ impl<S: Shard> Runtime<S> {
             &mut Context {
                 now,
                 prng: &mut self.prng,
-                epoch: led.epoch,
+                epoch: partition.epoch,
                 options: self.options,
                 outputs,
             },
         );
         let deadline = slot.next_deadline().unwrap_or(Instant::NEVER);
-        if deadline != led.deadline {
-            self.deadlines.remove(&(led.deadline, shard));
+        if deadline != partition.deadline {
+            self.deadlines.remove(&(partition.deadline, shard));
             if deadline != Instant::NEVER {
                 self.deadlines.insert((deadline, shard));
             }
-            led.deadline = deadline;
+            partition.deadline = deadline;
         }
-        outputs.extend(batch.map(|batch| Output::Append(shard, led.epoch, batch)));
+        outputs.extend(batch.map(|batch| Output::Append(shard, partition.epoch, batch)));
     }
 }

@@ -137,8 +137,8 @@ impl Batches {
     }
 
     fn cut_below(&mut self, start: i64) {
-        let gone = self.0.partition_point(|batch| batch.last < start);
-        self.0.drain(..gone);
+        let below = self.0.partition_point(|batch| batch.last < start);
+        self.0.drain(..below);
         if let Some(first) = self.0.first_mut() {
             first.first = first.first.max(start);
         }

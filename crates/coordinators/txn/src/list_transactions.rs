@@ -21,7 +21,7 @@ impl Request<TxnShard> for ListTransactionsRequest {
             Err(error) => return dispatcher.respond(to, self.refusal(error)),
         };
         let list = List(Arc::new(filter));
-        let operations = dispatcher.runtime().led().map(|shard| (shard, list.clone()));
+        let operations = dispatcher.runtime().leader_partitions().map(|shard| (shard, list.clone()));
         let operations = operations.collect();
         dispatcher.dispatch_each(to, operations, |parts| build_response(parts, unknown), now);
     }

@@ -82,8 +82,8 @@ pub fn create(address: &str, topic: &str) -> i16 {
 /// Describes the quorum through the broker at `address`, if all replicas have the committed records.
 pub fn all_caught_up(address: &str, replicas: usize) -> Option<Described> {
     let quorum = describe(address);
-    let ends = quorum.current_voters.iter().chain(&quorum.observers);
-    let there = ends.filter(|r| r.log_end_offset >= quorum.high_watermark);
+    let replica_states = quorum.current_voters.iter().chain(&quorum.observers);
+    let there = replica_states.filter(|r| r.log_end_offset >= quorum.high_watermark);
     (quorum.error_code == 0 && there.count() == replicas).then_some(quorum)
 }
 

@@ -10,7 +10,7 @@ use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};
 use crate::cluster::{node_dir, static_voters, until};
 use crate::node::{NodeDir, Node};
 use crate::transactional::{
-    NEW, OLD, Producer, committed, ends, last_stable, offset_of_group, read,
+    NEW, OLD, Producer, committed, wait_for_state, last_stable, offset_of_group, read,
 };
 use crate::wire::Wire;
 
@@ -116,7 +116,7 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
             } else {
                 "CompleteAbort"
             };
-            ends(&mut producer.coordinator, name, state);
+            wait_for_state(&mut producer.coordinator, name, state);
             assert_eq!(last_stable(&mut third, "t"), before + 2);
             assert_eq!(offset_of_group(&mut third, group, "t", true), (0, offset));
         }
@@ -137,7 +137,7 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
     });
     producer.coordinator = address(&nodes, next);
     assert_eq!(producer.end(true), 0);
-    ends(&mut producer.coordinator, new, "CompleteCommit");
+    wait_for_state(&mut producer.coordinator, new, "CompleteCommit");
     all.push("outlived".into());
     assert_eq!(committed(&mut third, "t"), all);
     println!("transactions over brokers: 7, one of them with two coordinators");

@@ -55,7 +55,7 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
 
 /// As in `kafka-console-consumer … | head -1`, where no further record arrives to trigger a write error.
 #[test]
-fn a_consumer_ends_when_its_reader_has_gone() {
+fn a_consumer_exits_when_its_output_is_closed() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let sent = ["--topic", "t", "--max-messages", "10"];

@@ -122,7 +122,7 @@ fn a_replica_moves_while_it_is_written() {
     let addresses = Arc::new(Mutex::new(vec![Some(node.address.clone())]));
     let client = Client::of(addresses.clone());
     Wire::connect(&node.address).create_topic(TOPIC, 1, &[]);
-    let (acked, ends) = (
+    let (acked, is_stopped) = (
         Arc::new(AtomicI64::new(0)),
         Arc::new(AtomicBool::new(false)),
     );
@@ -131,7 +131,7 @@ fn a_replica_moves_while_it_is_written() {
         topic: TOPIC,
         partition: 0,
         acked: acked.clone(),
-        ends: ends.clone(),
+        is_stopped: is_stopped.clone(),
         pause: Duration::ZERO,
     };
     let writer = thread::spawn(|| writer.run());
@@ -158,7 +158,7 @@ fn a_replica_moves_while_it_is_written() {
             is_in_service(&node.address, TOPIC, target)
         });
     }
-    ends.store(true, Ordering::Release);
+    is_stopped.store(true, Ordering::Release);
     writer.join().expect("it wrote on");
     let last = if is_in_service(&node.address, TOPIC, &dirs[0]).is_some() {
         0

@@ -59,8 +59,8 @@ fn every_record_of_a_batch_that_is_too_large_arrives() {
     let verified = ["--topic", "verified", "--max-messages", "200"];
     let (status, printed, stderr) = tool(&node, "kafka-verifiable-producer", &verified);
     assert_eq!(status, 0, "{printed}{stderr}");
-    let ends = ["typed", "measured", "verified"].map(|topic| end(&node, topic));
-    assert_eq!(ends, ["40", "200", "200"]);
+    let end_offsets = ["typed", "measured", "verified"].map(|topic| end(&node, topic));
+    assert_eq!(end_offsets, ["40", "200", "200"]);
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn one_reason_is_printed_once_with_a_count() {
 }
 
 #[test]
-fn a_lost_record_ends_a_tool_with_1() {
+fn a_lost_record_makes_a_tool_exit_with_1() {
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     create(&node, "t");

@@ -101,7 +101,7 @@ fn lost_indexes_are_made_again() {
 fn logs_that_are_not_yet_opened_survive_later_events() {
     let node_dir = NodeDir::new();
     let topics = ["first", "second", "third"];
-    let mut ends = [0; 3];
+    let mut end_offsets = [0; 3];
     let mut lives = 0;
     for (clean, waits) in [(true, false), (false, false), (true, true), (false, true)] {
         for index in 0..topics.len() {
@@ -114,8 +114,8 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
                 }
             }
             let response = wire.produce(topics[index], batch(&[b"x"], NOW, Codec::NONE), -1);
-            assert_eq!((response.error_code, response.base_offset), (0, ends[index]));
-            ends[index] += 1;
+            assert_eq!((response.error_code, response.base_offset), (0, end_offsets[index]));
+            end_offsets[index] += 1;
             if waits {
                 let is_open = || node_dir.log()[logged..].contains("all logs are open");
                 node_dir.within(TIMEOUT, "the rest is opened", is_open);
@@ -130,7 +130,7 @@ fn logs_that_are_not_yet_opened_survive_later_events() {
     }
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    assert_eq!(topics.map(|topic| wire.log_end(topic)), ends);
+    assert_eq!(topics.map(|topic| wire.log_end(topic)), end_offsets);
     println!("recovery: {lives} lives of a node with logs that were not asked for");
     node.stop();
 }

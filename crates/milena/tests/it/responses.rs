@@ -54,8 +54,8 @@ fn a_client_finds_what_it_created_with_its_next_request() {
             panic!("{topic}: {}", node_dir.log())
         };
         assert_eq!(response.responses[0].error_code, 0);
-        let gone = ErrorCode::UnknownTopicOrPartition.code();
-        assert_eq!(wire.list_offset(&topic, 0, -1).0, gone, "{topic}");
+        let unknown_topic = ErrorCode::UnknownTopicOrPartition.code();
+        assert_eq!(wire.list_offset(&topic, 0, -1).0, unknown_topic, "{topic}");
     }
     println!("created, found, deleted and not found: {TOPICS} topics");
 }

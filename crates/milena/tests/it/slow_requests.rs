@@ -39,9 +39,9 @@ fn all_advance(responses: &[AtomicU64]) -> bool {
     })
 }
 
-struct EndsClients<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for EndsClients<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -59,7 +59,7 @@ fn every_connection_is_served_after_slow_requests() {
     let responses = [(); CLIENTS].map(|()| AtomicU64::new(0));
     let has_ended = AtomicBool::new(false);
     thread::scope(|scope| {
-        let _ends = EndsClients(&has_ended);
+        let _stop = StopOnDrop(&has_ended);
         for count in &responses {
             scope.spawn(|| send_requests(&node.address, count, &has_ended));
         }

@@ -403,6 +403,6 @@ pub fn state(wire: &mut Wire, name: &str) -> String {
     }
 }
 
-pub fn ends(wire: &mut Wire, name: &str, with: &str) {
+pub fn wait_for_state(wire: &mut Wire, name: &str, with: &str) {
     eventually(with, || (state(wire, name) == with).then_some(()));
 }

@@ -50,17 +50,17 @@ fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
         assert_eq!(producer.end(true), 0);
         let found = reader.receive::<FetchRequest>(17);
         assert_eq!(values(&found.responses[0].partitions[0]), ["a"]);
-        ends(&mut wire, "copier", "CompleteCommit");
+        wait_for_state(&mut wire, "copier", "CompleteCommit");
         assert_eq!(offset_of(&mut wire, "in", true), (0, 1));
         assert_eq!(last_stable(&mut wire, "out"), 2);
         // The next transaction is aborted.
         producer.sent("out", "b");
         assert_eq!(producer.commit_offset("in", 2), 0);
         assert_eq!(producer.end(false), 0);
-        ends(&mut wire, "copier", "CompleteAbort");
+        wait_for_state(&mut wire, "copier", "CompleteAbort");
         producer.sent("out", "c");
         assert_eq!(producer.end(true), 0);
-        ends(&mut wire, "copier", "CompleteCommit");
+        wait_for_state(&mut wire, "copier", "CompleteCommit");
         assert_eq!(committed(&mut wire, "out"), ["a", "c"]);
         assert_eq!(read(&mut wire, "out", 0), ["a", "b", "c"]);
         assert_eq!(offset_of(&mut wire, "in", true), (0, 1));
@@ -85,7 +85,7 @@ fn a_fenced_producer_can_do_nothing() {
         let mut second = Producer::start(&node, name, versions, 60_000);
         assert!(second.epoch > first.epoch);
         // The first producer's open transaction has ended.
-        ends(&mut wire, name, "Empty");
+        wait_for_state(&mut wire, name, "Empty");
         let epoch = ErrorCode::InvalidProducerEpoch.code();
         let fenced = ErrorCode::ProducerFenced.code();
         assert_eq!(first.send("t", "zombie").error_code, epoch);
@@ -93,7 +93,7 @@ fn a_fenced_producer_can_do_nothing() {
         assert_eq!(first.add("t"), fenced);
         second.sent("t", name);
         assert_eq!(second.end(true), 0);
-        ends(&mut wire, name, "CompleteCommit");
+        wait_for_state(&mut wire, name, "CompleteCommit");
     }
     assert_eq!(committed(&mut wire, "t"), ["old", "new"]);
     // A delayed EndTxn of the previous transaction does not affect the next.
@@ -111,7 +111,7 @@ fn a_fenced_producer_can_do_nothing() {
     assert_eq!(response.error_code, ErrorCode::ProducerFenced.code());
     assert_eq!(state(&mut wire, "late"), "Ongoing");
     assert_eq!(producer.end(true), 0);
-    ends(&mut wire, "late", "CompleteCommit");
+    wait_for_state(&mut wire, "late", "CompleteCommit");
     assert_eq!(committed(&mut wire, "t"), ["old", "new", "one", "two"]);
     println!("transactions: 2 fenced, 1 late end");
 }
@@ -180,7 +180,7 @@ fn a_decided_transaction_is_completed_after_a_crash() {
         } else {
             "CompleteAbort"
         };
-        ends(&mut wire, name, state);
+        wait_for_state(&mut wire, name, state);
         let (epoch, sequence) = (producer.epoch, 0);
         drop((wire, producer));
         node.kill();
@@ -190,7 +190,7 @@ fn a_decided_transaction_is_completed_after_a_crash() {
         let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
         wire.log_end("t");
-        ends(&mut wire, name, state);
+        wait_for_state(&mut wire, name, state);
         seen += 1;
         let all = committed(&mut wire, "t");
         assert_eq!(all, ["kept"], "{epoch} {sequence}");
@@ -235,7 +235,7 @@ fn an_open_transaction_ends_after_its_timeout() {
         ErrorCode::InvalidTransactionTimeout.code()
     );
     producer.sent("t", "late");
-    ends(&mut wire, "slow", "CompleteAbort");
+    wait_for_state(&mut wire, "slow", "CompleteAbort");
     assert_eq!(last_stable(&mut wire, "t"), 2);
     assert_eq!(committed(&mut wire, "t"), [""; 0]);
     let fenced = producer.send("t", "zombie");
@@ -255,7 +255,7 @@ fn an_unused_transactional_id_is_forgotten() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let producer = Producer::start(&node, "once", NEW, 60_000);
-    ends(&mut wire, "once", "Some(TransactionalIdNotFound)");
+    wait_for_state(&mut wire, "once", "Some(TransactionalIdNotFound)");
     let all = ListTransactionsRequest {
         duration_filter: -1,
         ..Default::default()
@@ -373,8 +373,8 @@ fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
     // The expired producer continues like a new one, and the other completes its open transaction.
     silent.sent("t", "again");
     assert_eq!((silent.end(true), open.end(true)), (0, 0));
-    ends(&mut wire, "silent", "CompleteCommit");
-    ends(&mut wire, "open", "CompleteCommit");
+    wait_for_state(&mut wire, "silent", "CompleteCommit");
+    wait_for_state(&mut wire, "open", "CompleteCommit");
     eventually("all are forgotten", || {
         known(&mut wire, "t").is_empty().then_some(())
     });

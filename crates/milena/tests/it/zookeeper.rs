@@ -26,7 +26,7 @@ const LOOK: Duration = Duration::from_millis(20);
 struct Server {
     host: String,
     port: u16,
-    ends: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -42,8 +42,8 @@ impl Server {
         let listener = until("the port is free", || TcpListener::bind((host, port)).ok());
         let host = host.to_owned();
         let port = listener.local_addr().expect("it is bound").port();
-        let (tree, ends) = (tree.clone(), Arc::new(AtomicBool::new(false)));
-        let ended = ends.clone();
+        let (tree, is_stopped) = (tree.clone(), Arc::new(AtomicBool::new(false)));
+        let ended = is_stopped.clone();
         let serve = move || {
             let mut connections = Vec::new();
             for stream in listener.incoming() {
@@ -61,7 +61,7 @@ impl Server {
         Server {
             host,
             port,
-            ends,
+            is_stopped,
             thread: Some(thread::spawn(serve)),
         }
     }
@@ -69,7 +69,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.ends.store(true, Ordering::Relaxed);
+        self.is_stopped.store(true, Ordering::Relaxed);
         let _ = TcpStream::connect((&*self.host, self.port));
         let thread = self.thread.take().expect("it is dropped once");
         let _ = thread.join();
@@ -164,8 +164,8 @@ fn a_zookeeper_is_a_phone_book() {
     drop(other);
     let is_logged = |node_dir: &NodeDir| node_dir.log().contains("not read: strange.");
     until("the stranger is removed and named", || {
-        let is_gone = listed(&tree, strange).is_none();
-        (is_gone && node_dirs.iter().any(is_logged)).then_some(())
+        let is_removed = listed(&tree, strange).is_none();
+        (is_removed && node_dirs.iter().any(is_logged)).then_some(())
     });
     drop(zookeeper);
     assert_eq!(create(&second.address, "unseen"), 0);

@@ -264,8 +264,8 @@ impl Tokens {
                     Token::Symbol(symbol)
                 }
                 _ => {
-                    let ends = |c: char| c <= ' ' || "=;{}\"'".contains(c);
-                    let length = text[at..].find(ends).unwrap_or(text.len() - at);
+                    let is_delimiter = |c: char| c <= ' ' || "=;{}\"'".contains(c);
+                    let length = text[at..].find(is_delimiter).unwrap_or(text.len() - at);
                     at += length;
                     Token::Word(text[start..at].to_owned())
                 }

@@ -48,7 +48,7 @@ struct Login {
     logins: Arc<ServerLogins>,
     /// When the session expires, in nanoseconds as an [`Instant`]: immediately before the first login, and never if
     /// there is no limit. Every request reads it without taking the lock.
-    ends: AtomicU64,
+    expires_at: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -129,7 +129,7 @@ impl Session {
             forwarded: OnceLock::new(),
             login: Some(Login {
                 logins,
-                ends: AtomicU64::new(0),
+                expires_at: AtomicU64::new(0),
                 state: Mutex::new(State {
                     peer,
                     stage: Stage::Outside,
@@ -331,12 +331,12 @@ impl Login {
         self.state.lock().expect("no panic while held")
     }
 
-    fn ends(&self) -> Instant {
-        Instant(self.ends.load(Ordering::Acquire))
+    fn expires_at(&self) -> Instant {
+        Instant(self.expires_at.load(Ordering::Acquire))
     }
 
     fn is_endless(&self) -> bool {
-        self.ends() == Instant::NEVER
+        self.expires_at() == Instant::NEVER
     }
 
     fn takes(&self, api: ApiKey, now: Instant) -> bool {
@@ -350,7 +350,7 @@ impl Login {
             Stage::UnderWay { .. } | Stage::Looking => {
                 format!("{api} came in the middle of the login")
             }
-            Stage::Inside if now < self.ends() => return true,
+            Stage::Inside if now < self.expires_at() => return true,
             Stage::Inside if api == ApiKey::SaslHandshake && state.may_prolong(now) => return true,
             Stage::Inside => {
                 // An expired session is not a failed login.
@@ -408,9 +408,9 @@ impl Login {
         let own = own.map(Duration::from_millis);
         let limits = [own, self.logins.session_max(&state.mechanism)];
         let lifetime = limits.into_iter().flatten().min();
-        let ends = lifetime.map_or(Instant::NEVER, |lifetime| now.mono + lifetime);
+        let expires_at = lifetime.map_or(Instant::NEVER, |lifetime| now.mono + lifetime);
         state.stage = Stage::Inside;
-        self.ends.store(ends.0, Ordering::Release);
+        self.expires_at.store(expires_at.0, Ordering::Release);
         lifetime.map_or(0, |lifetime| {
             lifetime.as_millis().min(i64::MAX as u128) as i64
         })

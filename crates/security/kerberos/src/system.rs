@@ -52,8 +52,8 @@ impl Kerberos for System {
     ) -> Result<Box<dyn Context>, KerberosError> {
         let target = Settings::read()?.service(service, host)?;
         let credential = Credential::to_connect(own)?;
-        let ends = SecurityContext::new(credential, Some(Name::principal(&target)?))?;
-        Ok(Box::new(ends))
+        let context = SecurityContext::new(credential, Some(Name::principal(&target)?))?;
+        Ok(Box::new(context))
     }
 }
 

@@ -23,8 +23,8 @@ pub struct Certificate {
     /// The start of the validity period, in seconds since 1970.
     pub begins: i64,
     /// The end of the validity period, in seconds since 1970.
-    pub ends: i64,
-    /// The date of `ends`, for example `2026-12-31`.
+    pub expires_at: i64,
+    /// The date of `expires_at`, for example `2026-12-31`.
     pub end_date: String,
 }
 
@@ -42,7 +42,7 @@ impl Certificate {
                 .filter_map(host_text)
                 .collect(),
             begins: validity.not_before.timestamp(),
-            ends: validity.not_after.timestamp(),
+            expires_at: validity.not_after.timestamp(),
             end_date: validity.not_after.to_datetime().date().to_string(),
         }
     }

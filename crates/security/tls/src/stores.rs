@@ -89,7 +89,7 @@ impl Stores {
         let mut new = self
             .leaves()
             .filter(|leaf| previous.leaves().all(|old| old != *leaf));
-        match new.find(|leaf| leaf.ends < now.as_secs() as i64) {
+        match new.find(|leaf| leaf.expires_at < now.as_secs() as i64) {
             Some(leaf) => Err(Error::NewCertificateExpired(leaf.end_date.clone())),
             None => Ok(()),
         }

@@ -151,18 +151,18 @@ mod tests {
 
     #[test]
     fn a_checkpoint_line_applies_only_to_a_directory_that_existed_at_startup() {
-        let (there, gone) = (TopicPartition::new("a", 0), TopicPartition::new("b", 0));
+        let (there, removed) = (TopicPartition::new("a", 0), TopicPartition::new("b", 0));
         let mut lines = CheckpointOffsets::default();
         for (which, offset) in [(Checkpoint::RecoveryPoint, 9), (Checkpoint::LogStart, 5)] {
             let offset = Offset(offset);
-            let both = [(there.clone(), offset), (gone.clone(), offset)];
+            let both = [(there.clone(), offset), (removed.clone(), offset)];
             lines.read(which, BTreeMap::from(both));
         }
         lines.mark_missing(&BTreeSet::from([there.clone()]));
         let start = |lines: &CheckpointOffsets, name| lines.offset_of(Checkpoint::LogStart, name);
         assert_eq!(start(&lines, &there), Some(Offset(5)));
-        assert_eq!(start(&lines, &gone), None);
-        assert!(lines.is_stale(&gone) && !lines.is_stale(&there));
+        assert_eq!(start(&lines, &removed), None);
+        assert!(lines.is_stale(&removed) && !lines.is_stale(&there));
 
         lines.log_opened(&there);
         assert_eq!(start(&lines, &there), None, "its log knows better");
@@ -173,6 +173,6 @@ mod tests {
         for which in Checkpoint::ALL {
             lines.written(which, 1);
         }
-        assert!(!lines.is_stale(&there) && !lines.is_stale(&gone));
+        assert!(!lines.is_stale(&there) && !lines.is_stale(&removed));
     }
 }

@@ -122,10 +122,10 @@ impl LeaderEpochs {
     /// Removes the epochs that ended before `start`. The epoch at `start` then begins there. Returns whether anything
     /// changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
-        let gone = self
+        let started_count = self
             .entries
             .partition_point(|entry| entry.start_offset <= start);
-        let Some(first) = gone.checked_sub(1) else {
+        let Some(first) = started_count.checked_sub(1) else {
             return false;
         };
         let changed = first > 0 || self.entries[first].start_offset != start;

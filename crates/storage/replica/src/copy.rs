@@ -20,7 +20,7 @@ pub enum CopyError {
     /// The copy is still too far behind.
     Behind,
     /// The partition has no log on this broker any more.
-    Gone,
+    LogRemoved,
     /// The log has batches that cannot be read.
     Unreadable(String),
     Fault(Fault),
@@ -124,8 +124,8 @@ impl Partition {
         now: Now,
     ) -> Result<Log, CopyError> {
         let mut inner = self.lock();
-        let log = inner.log.as_mut().ok_or(CopyError::Gone)?;
-        let new = copy.as_mut().ok_or(CopyError::Gone)?;
+        let log = inner.log.as_mut().ok_or(CopyError::LogRemoved)?;
+        let new = copy.as_mut().ok_or(CopyError::LogRemoved)?;
         let reader = log.reader();
         copy_some(&reader, new, LAST_BYTES_MAX, now)?;
         let end = new.log_end();
@@ -139,7 +139,7 @@ impl Partition {
         new.on_high_watermark(self.high_watermark());
         place(log, new)?;
         self.reader.store(Arc::new(new.reader()));
-        let old = inner.log.take().ok_or(CopyError::Gone)?;
+        let old = inner.log.take().ok_or(CopyError::LogRemoved)?;
         inner.log = copy.take();
         Ok(old)
     }

@@ -205,14 +205,14 @@ impl Leader {
     pub fn replicated(&self, log_end: Offset) -> Offset {
         let members = self.isr.iter().chain(self.pending.iter().flatten());
         let members = members.chain(self.waits.iter().map(|wait| &wait.follower));
-        let ends = members.map(|id| {
+        let end_offsets = members.map(|id| {
             if *id == self.me {
                 log_end
             } else {
                 self.peers.get(id).map_or(Offset::NONE, |peer| peer.log_end)
             }
         });
-        ends.min().unwrap_or(log_end).min(log_end)
+        end_offsets.min().unwrap_or(log_end).min(log_end)
     }
 
     /// The smallest log start offset of the other replicas in `alive`; `None` if there is none.
@@ -290,8 +290,8 @@ impl Leader {
 
     /// Records a proposed ISR.
     pub(crate) fn propose(&mut self, isr: BTreeSet<BrokerId>) {
-        for gone in self.isr.difference(&isr) {
-            if let Some(peer) = self.peers.get_mut(gone) {
+        for removed in self.isr.difference(&isr) {
+            if let Some(peer) = self.peers.get_mut(removed) {
                 peer.fetched = false;
             }
         }

@@ -114,12 +114,12 @@ impl PendingVerifications {
     }
 
     fn end_up_to(&mut self, producer_id: i64, epoch: i16, origin: AppendOrigin) {
-        let ends_the_one_before = matches!(
+        let ends_previous_txn = matches!(
             origin,
             AppendOrigin::Marker { transaction_version } if transaction_version >= EPOCH_BUMP_FROM
         );
         let known = self.entries.get(&producer_id).map(|(epoch, _)| *epoch);
-        if known.is_some_and(|of| of < epoch || (of == epoch && !ends_the_one_before)) {
+        if known.is_some_and(|of| of < epoch || (of == epoch && !ends_previous_txn)) {
             self.entries.remove(&producer_id);
         }
     }

@@ -283,7 +283,7 @@ impl Connection {
         self.blocked -= usize::from(!passable);
         self.output_bytes += response.as_ref().map_or(0, Frame::wire_length);
         let mutes = response.as_ref().map_or(Duration::ZERO, |frame| frame.mutes);
-        if response.as_ref().is_some_and(|response| response.ends) {
+        if response.as_ref().is_some_and(|response| response.closes_connection) {
             let reason = "its last answer says why";
             self.refused = Some(Refused::Request(reason.into()));
         }

@@ -33,7 +33,7 @@ pub struct Frame {
     /// The client is throttled for this time after the frame (KIP-219).
     pub mutes: Duration,
     /// Whether the server closes the connection after the frame.
-    pub ends: bool,
+    pub closes_connection: bool,
     /// The API and the error codes of the response, or `None` if the frame is not a response.
     pub response_errors: Option<(ApiKey, ErrorCounts)>,
 }
@@ -75,7 +75,7 @@ impl Frame {
         Frame {
             parts,
             mutes: Duration::ZERO,
-            ends: false,
+            closes_connection: false,
             response_errors: None,
         }
     }

@@ -310,8 +310,8 @@ impl<W> Link<W> {
         if !self.session.as_ref().is_some_and(Session::is_waiting) {
             return;
         }
-        let gone_on = self.go_on_with_login(|session| Ok(session.next(step?)), now);
-        if let Err(reason) = gone_on {
+        let result = self.go_on_with_login(|session| Ok(session.next(step?)), now);
+        if let Err(reason) = result {
             self.close(reason, now);
         }
     }

@@ -110,7 +110,7 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
             cluster,
             &[&["--create", "--topic", name(topic)], &config[..]].concat(),
         )?;
-        cluster.wait_led(1, name(topic), "2", "2")?;
+        cluster.wait_for_leader(1, name(topic), "2", "2")?;
     }
     cluster.end(2, End::Clean)?;
     for topic in TOPICS {
@@ -123,12 +123,12 @@ fn copies(cluster: &mut Cluster, old: &Path, kafkas: &mut ToolHost) -> Result<()
     for (leader, replicas) in [("2", "2,1"), ("1", "1,2")] {
         assign(cluster, leader)?;
         for topic in TOPICS {
-            cluster.wait_led(1, name(topic), leader, leader)?;
+            cluster.wait_for_leader(1, name(topic), leader, leader)?;
         }
         results.push(read_all(cluster, kafkas)?);
         assign(cluster, replicas)?;
         for topic in TOPICS {
-            cluster.wait_led(1, name(topic), leader, "1,2")?;
+            cluster.wait_for_leader(1, name(topic), leader, "1,2")?;
             let dir = format!("{}-0", name(topic));
             let bytes = log(&cluster.data(1).join(&dir))?;
             if bytes.is_empty() || bytes != log(&cluster.data(2).join(&dir))? {
@@ -272,7 +272,7 @@ fn compacted_alike(cluster: &Cluster) -> Result<(), String> {
         assign(cluster, leader)?;
         assign(cluster, replicas)?;
         for topic in TOPICS {
-            cluster.wait_led(1, name(topic), leader, "1,2")?;
+            cluster.wait_for_leader(1, name(topic), leader, "1,2")?;
         }
     }
     println!("  compacted logs copied both ways");

@@ -68,7 +68,7 @@ fn moves(cluster: &Cluster) -> Result<(), String> {
         );
     }
     let acked = writer.end()?;
-    cluster.wait_led(1, TOPIC, "", "1,2")?;
+    cluster.wait_for_leader(1, TOPIC, "", "1,2")?;
     described_alike(cluster, &mut kafkas, &first)?;
     let bytes = replicas_are_alike(&first)?;
     all_is_there(cluster, &acked)?;
@@ -101,9 +101,9 @@ fn fill(cluster: &Cluster) -> Result<(), String> {
     ];
     let written = tool_output("kafka-producer-perf-test", &words, "")?;
     let words = ["--bootstrap-server", &to, "--topic", TOPIC];
-    let ends = tool("kafka-get-offsets", &words)?;
-    let ends = ends.lines().filter_map(|line| line.rsplit(':').next());
-    let there: usize = ends.filter_map(|end| end.parse::<usize>().ok()).sum();
+    let end_offsets = tool("kafka-get-offsets", &words)?;
+    let end_offsets = end_offsets.lines().filter_map(|line| line.rsplit(':').next());
+    let there: usize = end_offsets.filter_map(|end| end.parse::<usize>().ok()).sum();
     if there == OLD_RECORDS {
         Ok(())
     } else {

@@ -202,7 +202,7 @@ fn under_work(
     let line = work.end()?;
     println!("    {:>3} s  {line}", begun.elapsed().as_secs());
     for topic in TOPICS {
-        cluster.wait_led(1, topic, "", ALL)?;
+        cluster.wait_for_leader(1, topic, "", ALL)?;
     }
     for id in NODES {
         cluster.end(id, End::Killed)?;
@@ -220,14 +220,14 @@ fn exchange(
 ) -> Result<(), String> {
     let other = id % 3 + 1;
     for topic in TOPICS {
-        cluster.wait_led(other, topic, "", ALL)?;
+        cluster.wait_for_leader(other, topic, "", ALL)?;
     }
     cluster.end(id, End::Clean)?;
     cluster.become_of(id, maker);
     cluster.launch(id)?;
     cluster.wait_alive(other, &NODES)?;
     for topic in TOPICS {
-        cluster.wait_led(other, topic, "", ALL)?;
+        cluster.wait_for_leader(other, topic, "", ALL)?;
     }
     // Restore preferred leaders, so that every node leads under both implementations.
     cluster.elect_preferred(other)?;

@@ -150,7 +150,7 @@ fn decommission(cluster: &mut Cluster, bootstrap: u16, id: u16) -> Result<(), St
 fn finish(cluster: &Cluster, work: &mut Work, broker: u16, isr: &str) -> Result<(), String> {
     work.goes_on(FURTHER)?;
     println!("    {}", work.end()?);
-    cluster.wait_led(broker, PLAIN, "", isr)?;
+    cluster.wait_for_leader(broker, PLAIN, "", isr)?;
     expect(
         &command(cluster, broker, "balance --status --json")?,
         "\"idle_throttles\":false",

@@ -84,8 +84,8 @@ impl Server {
     pub fn wait_until_it_serves(&mut self, port: u16) -> Result<(), String> {
         let end = Instant::now() + START_LIMIT;
         while !serves(port) {
-            let gone = self.child.try_wait().map_err(|e| e.to_string())?;
-            if let Some(status) = gone {
+            let exited = self.child.try_wait().map_err(|e| e.to_string())?;
+            if let Some(status) = exited {
                 return Err(format!(
                     "{:?} ended with {status}:\n{}",
                     self.maker,

@@ -38,7 +38,7 @@ pub fn run() -> Result<(), String> {
     let mut storms = storms(&cluster)?;
     let moved = storms
         .iter()
-        .try_for_each(|storm| cluster.wait_led(1, storm.topic, "", "1,2,3"))
+        .try_for_each(|storm| cluster.wait_for_leader(1, storm.topic, "", "1,2,3"))
         .and_then(|()| changes(&mut cluster, &mut storms));
     let ended = moved.and_then(|()| storms.iter_mut().try_for_each(Storm::end));
     for storm in &mut storms {
@@ -113,7 +113,7 @@ fn changes(cluster: &mut Cluster, storms: &mut [Storm]) -> Result<(), String> {
         let topics = storms.iter().map(|storm| storm.topic).chain(INTERNAL);
         let topics: Vec<&str> = topics.collect();
         for topic in &topics {
-            cluster.wait_led(stays[0].0, topic, "", &left.join(","))?;
+            cluster.wait_for_leader(stays[0].0, topic, "", &left.join(","))?;
         }
         for storm in &mut *storms {
             if let Ok(Some(status)) = storm.child.try_wait() {
@@ -125,7 +125,7 @@ fn changes(cluster: &mut Cluster, storms: &mut [Storm]) -> Result<(), String> {
             cluster.launch(*id)?;
         }
         for topic in &topics {
-            cluster.wait_led(stays[0].0, topic, "", "1,2,3")?;
+            cluster.wait_for_leader(stays[0].0, topic, "", "1,2,3")?;
         }
     }
     Ok(())

@@ -180,8 +180,8 @@ fn kafka_lives(place: &Place, epoch: i32) -> Result<(), String> {
         if leads {
             return node.stop();
         }
-        let gone = !Path::new(&format!("/proc/{}", node.0)).exists();
-        if gone || Instant::now() > end {
+        let has_exited = !Path::new(&format!("/proc/{}", node.0)).exists();
+        if has_exited || Instant::now() > end {
             let output = fs::read_to_string(&log).unwrap_or_default();
             return Err(format!(
                 "Apache Kafka did not come up in epoch {epoch} on what we wrote:\n{output}"

@@ -125,12 +125,12 @@ impl Member {
             let Some(leader) = self.next_leader(cx) else {
                 return;
             };
-            let led = self.owned.keys().filter_map(|id| {
+            let partitions = self.owned.keys().filter_map(|id| {
                 let (node, epoch) = self.view.leaders.get(id)?;
                 (*node == leader).then_some((*id, *epoch))
             });
-            let led: Vec<(TopicIdPartition, i32)> = led.collect();
-            cx.send(leader, self.reader.request(&led), FETCH_VERSION, tag);
+            let partitions: Vec<(TopicIdPartition, i32)> = partitions.collect();
+            cx.send(leader, self.reader.request(&partitions), FETCH_VERSION, tag);
             MemberRequest::Fetch
         };
         self.next_tag += 1;

@@ -45,7 +45,7 @@ struct Fetch {
     node: usize,
     acks: Vec<AcquiredRange>,
     /// Each partition of the session and its leader at the time.
-    led: Vec<(TopicIdPartition, Option<(i32, usize)>)>,
+    leaders: Vec<(TopicIdPartition, Option<(i32, usize)>)>,
 }
 
 /// The request in flight.
@@ -205,11 +205,11 @@ impl ShareMember {
                 stories.may_end(self.number, (held.id, offset), held.ack_type == ACCEPT);
             }
         }
-        let led = session.partitions.iter();
-        let led = led.map(|id| (*id, cx.partition_checks.leader(*id)));
-        let led = led.collect();
+        let leaders = session.partitions.iter();
+        let leaders = leaders.map(|id| (*id, cx.partition_checks.leader(*id)));
+        let leaders = leaders.collect();
         cx.send(node, request, 2, tag);
-        Some(ShareRequest::Fetch(Fetch { node, acks, led }))
+        Some(ShareRequest::Fetch(Fetch { node, acks, leaders }))
     }
 
     /// One of the members also queries the backlog.
@@ -279,12 +279,12 @@ impl ShareMember {
                 if data.error_code != 0 {
                     self.view.doubt();
                 }
-                let led = fetch.led.iter().find(|(of, _)| *of == id);
+                let leader = fetch.leaders.iter().find(|(of, _)| *of == id);
                 let by = FetchedBy {
                     member: self.number,
                     node: fetch.node,
                     sent_at,
-                    led: led.and_then(|(_, led)| *led),
+                    leader: leader.and_then(|(_, leader)| *leader),
                 };
                 for got in data.acquired_records {
                     for offset in got.first_offset..=got.last_offset {
@@ -310,7 +310,7 @@ impl ShareMember {
         let Some(response) = response else {
             if let ShareRequest::Fetch(fetch) = request {
                 let mut stories = self.stories.borrow_mut();
-                stories.lost(fetch.led.iter().map(|(id, _)| *id));
+                stories.lost(fetch.leaders.iter().map(|(id, _)| *id));
                 // The session was closed with its connection.
                 self.sessions.remove(&fetch.node);
             }

@@ -62,7 +62,7 @@ pub struct FetchedBy {
     pub member: usize,
     pub node: usize,
     pub sent_at: Time,
-    pub led: Option<(i32, usize)>,
+    pub leader: Option<(i32, usize)>,
 }
 
 impl Stories {
@@ -86,8 +86,8 @@ impl Stories {
         if !(1..=DELIVERIES_MAX).contains(&count) {
             return broken("deliveries-are-counted", details());
         }
-        let led = by.led.filter(|led| checks.leader(id) == Some(*led));
-        let epoch = led
+        let leader = by.leader.filter(|leader| checks.leader(id) == Some(*leader));
+        let epoch = leader
             .filter(|(_, node)| *node == by.node)
             .map(|(epoch, _)| epoch);
         // A stale leader stops delivering when its lease expires.
@@ -223,7 +223,7 @@ mod tests {
             member,
             node: 0,
             sent_at: 1,
-            led: None,
+            leader: None,
         };
         let mut stories = Stories::default();
         let deliver = |stories: &mut Stories, member, count| {

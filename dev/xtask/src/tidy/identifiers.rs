@@ -49,8 +49,6 @@ const NAMES: &[(&str, &str)] = &[
 
 /// Banned words and names that are tolerated until their last use is renamed. The list may only shrink.
 const EXCEPTIONS: &[&str] = &[
-    "led",
-    "gone",
     "room",
     "rooms",
     "standing",
@@ -65,7 +63,6 @@ const EXCEPTIONS: &[&str] = &[
     "whoever",
     "whom",
     "most",
-    "ends",
 ];
 
 static BANNED: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {

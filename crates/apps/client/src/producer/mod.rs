@@ -317,8 +317,8 @@ impl Producer {
         if let Some(key) = &record.key {
             return Ok(Partitioner::of_key(key, partitions.len() as i32));
         }
-        let led = partitions.iter().filter(|(_, leader)| leader.node >= 0);
-        let mut available: Vec<i32> = led.map(|(partition, _)| *partition).collect();
+        let with_leader = partitions.iter().filter(|(_, leader)| leader.node >= 0);
+        let mut available: Vec<i32> = with_leader.map(|(partition, _)| *partition).collect();
         if available.is_empty() {
             available = partitions.keys().copied().collect();
         }

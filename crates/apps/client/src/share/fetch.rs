@@ -112,7 +112,7 @@ impl ShareConsumer {
         acks: &Acks,
     ) -> ShareFetchRequest {
         let session = self.sessions.entry(node).or_default();
-        let gone: Vec<Part> = session.parts.difference(&parts).copied().collect();
+        let removed: Vec<Part> = session.parts.difference(&parts).copied().collect();
         let mut batches: BTreeMap<Part, Vec<AcknowledgementBatch>> = parts
             .difference(&session.parts)
             .map(|part| (*part, Vec::new()))
@@ -136,7 +136,7 @@ impl ShareConsumer {
                 partitions: partitions.into_iter().map(partition).collect(),
             }
         };
-        let forgotten = by_topic(gone.into_iter().map(|part| (part, ())));
+        let forgotten = by_topic(removed.into_iter().map(|part| (part, ())));
         let forgotten = forgotten
             .into_iter()
             .map(|(topic_id, parts)| ForgottenTopic {

@@ -143,7 +143,7 @@ fn progress(group: &Group, offsets: &Offsets, lags: &Lags) -> Markup {
             html! { a href=(path(&["topics", topic])) { (topic) } },
             html! { (index) },
             number(offset),
-            number(lags.ends.get(partition).copied()),
+            number(lags.end_offsets.get(partition).copied()),
             html! { (lag) },
             lag.time(),
             html! { @if let Some(member) = reader(partition) { (member.client_id) } @else { "–" } },

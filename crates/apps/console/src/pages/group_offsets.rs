@@ -79,24 +79,24 @@ async fn plan(
     let client = &mut visit.client;
     let partitions = partitions(client, &topic, committed).await?;
     let begins = queries::offsets(client, &partitions, Time::Beginning).await?;
-    let ends = queries::offsets(client, &partitions, Time::End).await?;
+    let end_offsets = queries::offsets(client, &partitions, Time::End).await?;
     let number = || -> Result<i64, PageError> {
         at.parse()
             .map_err(|_| PageError::wrong(format!("{at:?} is not a number.")))
     };
     let targets = match to {
         "earliest" => begins.clone(),
-        "latest" => ends.clone(),
+        "latest" => end_offsets.clone(),
         "time" => {
             let mut found =
                 queries::offsets(client, &partitions, Time::At(time(&at, now_millis())?)).await?;
             // If all records are older, the end offset is used.
             found.retain(|_, offset| *offset >= 0);
-            ends.clone().into_iter().chain(found).collect()
+            end_offsets.clone().into_iter().chain(found).collect()
         }
         "offset" => {
             let offset = number()?;
-            ends.keys()
+            end_offsets.keys()
                 .map(|partition| (partition.clone(), offset))
                 .collect()
         }
@@ -107,7 +107,7 @@ async fn plan(
             };
             let own = committed
                 .iter()
-                .filter(|(partition, _)| ends.contains_key(*partition));
+                .filter(|(partition, _)| end_offsets.contains_key(*partition));
             own.map(shifted).collect()
         }
         other => {
@@ -117,7 +117,7 @@ async fn plan(
         }
     };
     let within = |(partition, offset): (TopicPartition, i64)| {
-        let (begin, end) = (*begins.get(&partition)?, *ends.get(&partition)?);
+        let (begin, end) = (*begins.get(&partition)?, *end_offsets.get(&partition)?);
         let before = committed.get(&partition).copied();
         Some((partition, (before, offset.clamp(begin, end.max(begin)))))
     };

@@ -44,7 +44,7 @@ struct Details {
     bytes: Option<i64>,
     sizes: BTreeMap<i32, Size>,
     begins: BTreeMap<Partition, i64>,
-    ends: BTreeMap<Partition, i64>,
+    end_offsets: BTreeMap<Partition, i64>,
     rates: BTreeMap<Partition, f64>,
 }
 
@@ -115,7 +115,7 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
     details.begins = queries::offsets(client, &all, Time::Beginning)
         .await
         .unwrap_or_default();
-    details.ends = queries::offsets(client, &all, Time::End)
+    details.end_offsets = queries::offsets(client, &all, Time::End)
         .await
         .unwrap_or_default();
     details.rates = queries::rates(client, all).await;
@@ -126,8 +126,8 @@ fn summary(topic: &MetadataResponseTopic, details: &Details) -> Markup {
     let partitions = &topic.partitions;
     let replicas = partitions.iter().map(|it| it.replica_nodes.len()).max();
     let is_complete =
-        details.begins.len() == partitions.len() && details.ends.len() == partitions.len();
-    let offsets = details.ends.values().sum::<i64>() - details.begins.values().sum::<i64>();
+        details.begins.len() == partitions.len() && details.end_offsets.len() == partitions.len();
+    let offsets = details.end_offsets.values().sum::<i64>() - details.begins.values().sum::<i64>();
     let rate = details.rates.values().copied().reduce(|a, b| a + b);
     tiles(&[
         ("Partitions", html! { (count(partitions.len() as i64)) }),
@@ -156,7 +156,7 @@ fn partitions(topic: &MetadataResponseTopic, details: &Details) -> Markup {
             html! { @for replica in &partition.replica_nodes { (replica_state(*replica, partition)) " " } },
             html! { (size.map_or("–".into(), |size| bytes(size.local))) },
             number(details.begins.get(&own)),
-            number(details.ends.get(&own)),
+            number(details.end_offsets.get(&own)),
             html! { (shown_rate(details.rates.get(&own).copied())) },
         ];
         if is_tiered {

@@ -54,7 +54,7 @@ impl Frame<'_> {
                     }
                 }
                 @if let Some(user) = &session.user { span.user { (user) } }
-                @if session.ends {
+                @if session.can_log_out {
                     form.logout method="post" action="/logout" {
                         input type="hidden" name="form-token" value=(session.form_token);
                         button { "Log out" }

@@ -124,11 +124,11 @@ fn a_local_browser_needs_no_login_at_a_cluster_without_users() {
 
     let kept = browser.send("/topics/orders/deletion", &[("confirm", "order")]);
     assert!(kept.text.contains("Nothing was deleted"), "{}", kept.text);
-    let gone = browser.send("/topics/orders/deletion", &[("confirm", "orders")]);
+    let deleted = browser.send("/topics/orders/deletion", &[("confirm", "orders")]);
     assert!(
-        gone.text.contains("The topic orders was deleted."),
+        deleted.text.contains("The topic orders was deleted."),
         "{}",
-        gone.text
+        deleted.text
     );
     assert_eq!(browser.get("/topics/orders").status, 404);
     assert_eq!(browser.get("/nowhere").status, 404);
@@ -223,11 +223,11 @@ fn a_groups_offsets_are_reset_after_a_preview() {
     assert!(shift.text.contains("Lag: 0 records."), "{}", shift.text);
     let wrong = browser.get("/groups/readers/offsets?to=time&at=soon");
     assert_eq!(wrong.status, 400);
-    let gone = browser.send("/groups/readers", &[("confirm", "readers")]);
+    let deleted = browser.send("/groups/readers", &[("confirm", "readers")]);
     assert!(
-        gone.text.contains("The group readers was deleted."),
+        deleted.text.contains("The group readers was deleted."),
         "{}",
-        gone.text
+        deleted.text
     );
 }
 
@@ -405,8 +405,8 @@ fn users_get_passwords_acls_and_quotas() {
     let kept = browser.send("/users", &[("user", "bob"), ("delete", "yes")]);
     assert_eq!(kept.status, 400, "without a confirmation");
     let sure = [("user", "bob"), ("delete", "yes"), ("confirm", "bob")];
-    let gone = browser.send("/users", &sure);
-    assert!(gone.text.contains("0 users with"), "{}", gone.text);
+    let deleted = browser.send("/users", &sure);
+    assert!(deleted.text.contains("0 users with"), "{}", deleted.text);
 }
 
 #[test]

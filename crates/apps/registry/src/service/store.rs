@@ -43,7 +43,7 @@ enum Command {
 /// The handle of the thread, which ends when the handle is dropped.
 pub struct Store {
     snapshots: watch::Receiver<Arc<Snapshot>>,
-    ends: mpsc::Sender<Reply<End>>,
+    end_requests: mpsc::Sender<Reply<End>>,
     commands: mpsc::Sender<Command>,
 }
 
@@ -51,14 +51,14 @@ impl Store {
     pub fn start(settings: Settings) -> io::Result<Store> {
         let empty = Snapshot::new(options(&settings, ""), None, 0);
         let (publisher, snapshots) = watch::channel(Arc::new(empty));
-        let (ends, end_queue) = mpsc::channel(QUEUE_LENGTH);
+        let (end_requests, end_queue) = mpsc::channel(QUEUE_LENGTH);
         let (commands, command_queue) = mpsc::channel(QUEUE_LENGTH);
         let run = async move {
             let topic = || Topic::new(settings.client.clone(), &settings.topic);
             let exists = Notify::new();
             tokio::select! {
                 () = follow(topic(), &settings, &publisher, &exists) => {}
-                () = find_ends(topic(), end_queue, &exists) => {}
+                () = serve_end_requests(topic(), end_queue, &exists) => {}
                 () = execute(topic(), &settings, command_queue) => {}
             }
         };
@@ -66,7 +66,7 @@ impl Store {
         thread.spawn(move || milena_client::run(run))?;
         Ok(Store {
             snapshots,
-            ends,
+            end_requests,
             commands,
         })
     }
@@ -80,7 +80,7 @@ impl Store {
     pub async fn catch_up(&self) -> Result<Arc<Snapshot>> {
         loop {
             let was_found = self.current().topic.is_some();
-            let end: End = retry(async || call(&self.ends, |reply| reply).await).await?;
+            let end: End = retry(async || call(&self.end_requests, |reply| reply).await).await?;
             let Some((id, offset)) = end.position else {
                 if was_found {
                     let reason = "its topic was deleted; restore it, or restart the registry to begin without schemas";
@@ -240,7 +240,7 @@ async fn read_more(
 }
 
 /// Answers all waiting requests with one ListOffsets request, which is sent after the last of them has arrived.
-async fn find_ends(mut topic: Topic, mut queue: mpsc::Receiver<Reply<End>>, exists: &Notify) {
+async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<End>>, exists: &Notify) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, QUEUE_LENGTH).await > 0 {
         let position = async {

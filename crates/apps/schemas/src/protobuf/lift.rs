@@ -228,7 +228,7 @@ fn enumeration(proto: &DynamicMessage) -> Enum {
 fn service(proto: &DynamicMessage) -> Service {
     let method = |it: DynamicMessage| Method {
         name: name(&it),
-        ends: [
+        message_types: [
             ("client_streaming", "input_type"),
             ("server_streaming", "output_type"),
         ]

@@ -311,7 +311,7 @@ fn enumeration(parsed: &Enum) -> Result<EnumDescriptorProto> {
 fn service(service: &Service) -> ServiceDescriptorProto {
     let method = |Method {
                       name,
-                      ends: [request, response],
+                      message_types: [request, response],
                       ..
                   }: &Method| MethodDescriptorProto {
         name: Some(name.clone()),

@@ -221,9 +221,9 @@ fn service(lexer: &mut Lexer) -> Result<Service> {
             name: lexer.identifier()?,
             ..Method::default()
         };
-        method.ends[0] = method_end(lexer)?;
+        method.message_types[0] = method_end(lexer)?;
         lexer.expect("returns")?;
-        method.ends[1] = method_end(lexer)?;
+        method.message_types[1] = method_end(lexer)?;
         if lexer.eat("{") {
             while option_statement(lexer, &mut method.options)? {}
             lexer.expect("}")?;

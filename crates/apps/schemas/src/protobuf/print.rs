@@ -292,7 +292,7 @@ impl Printer<'_> {
     }
 
     fn method(self, method: &Method, scope: &str) -> String {
-        let [request, response] = method.ends.each_ref().map(|(is_stream, name)| {
+        let [request, response] = method.message_types.each_ref().map(|(is_stream, name)| {
             let stream = if *is_stream { "stream " } else { "" };
             format!("{stream}{}", self.type_name(name, scope))
         });

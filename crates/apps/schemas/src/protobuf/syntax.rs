@@ -102,7 +102,7 @@ pub struct Service {
 pub struct Method {
     pub name: String,
     /// The request and the response: whether it is a stream, and its type.
-    pub ends: [(bool, String); 2],
+    pub message_types: [(bool, String); 2],
     pub options: Vec<Opt>,
 }
 

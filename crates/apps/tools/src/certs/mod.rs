@@ -106,7 +106,7 @@ fn beside_listeners(config: &NodeConfig) -> Vec<ListenerCertificates> {
         let trusted = stores
             .authorities()
             .iter()
-            .filter(|c| c.ends > now_millis() / 1000);
+            .filter(|c| c.expires_at > now_millis() / 1000);
         add("trusts", Ok(trusted.cloned().collect()));
     }
     found
@@ -160,7 +160,7 @@ fn report(found: &[ListenerCertificates], now: i64) -> i32 {
     {
         match certificates {
             Ok(certificates) => {
-                status |= i32::from(certificates.iter().any(|c| c.ends < now));
+                status |= i32::from(certificates.iter().any(|c| c.expires_at < now));
                 rows.extend(certificates.iter().map(|c| row(listener, c, now)));
             }
             Err(reason) => {
@@ -186,7 +186,7 @@ fn report(found: &[ListenerCertificates], now: i64) -> i32 {
 }
 
 fn row(listener: &str, certificate: &Certificate, now: i64) -> Vec<String> {
-    let left = certificate.ends - now;
+    let left = certificate.expires_at - now;
     let left = if left < 0 {
         "expired".into()
     } else {
@@ -214,7 +214,7 @@ mod tests {
             issuer: "CN=ca".into(),
             names: ["DNS:a".to_owned()].into(),
             begins: 0,
-            ends: 10 * DAY_SECONDS,
+            expires_at: 10 * DAY_SECONDS,
             end_date: "1970-01-11".into(),
         };
         let found = |certificates| {

@@ -257,7 +257,7 @@ impl Events {
 
     /// Returns a pending event without waiting.
     pub async fn pending(&mut self) -> Option<Ended> {
-        let mut gone = pin!(self.reader.gone());
+        let mut closed = pin!(self.reader.closed());
         std::future::poll_fn(|context| {
             let signals = self.signals.iter_mut();
             let come = |(number, signal): &mut (i32, Signal)| {
@@ -265,7 +265,7 @@ impl Events {
                 come.then_some(Ended::Signal(*number))
             };
             let come = signals.filter_map(come).last();
-            let mut deaf = || gone.as_mut().poll(context).is_ready();
+            let mut deaf = || closed.as_mut().poll(context).is_ready();
             Poll::Ready(come.or_else(|| deaf().then_some(Ended::OutputClosed)))
         })
         .await

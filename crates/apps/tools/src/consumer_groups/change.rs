@@ -8,7 +8,7 @@ use milena_client::consumer::TopicPartition;
 use milena_client::{Client, Error};
 use milena_protocol::Str;
 
-use super::{collect, is_gone};
+use super::{collect, is_not_found};
 use crate::options::Options;
 use crate::reset_offsets::{self, Failure, Plan, STRATEGIES, Strategy, csv};
 use crate::output::{self, out};
@@ -169,7 +169,7 @@ pub async fn delete_partitions(
     };
     out(headline(group, first.as_ref()) + &deleted(&results));
     let mut errors = results.values().filter_map(|result| result.as_ref().err());
-    errors.all(is_gone)
+    errors.all(is_not_found)
 }
 
 /// The first line of the output.

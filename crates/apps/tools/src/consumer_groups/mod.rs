@@ -208,7 +208,7 @@ fn print(table: Table) {
 
 /// Whether the error means that the target of a deletion does not exist. Kafka's tool prints this as an error, but it
 /// does not affect the exit status.
-pub fn is_gone(error: &Error) -> bool {
+pub fn is_not_found(error: &Error) -> bool {
     use ErrorCode::{GroupIdNotFound, UnknownTopicOrPartition};
     matches!(
         error.code(),
@@ -219,12 +219,12 @@ pub fn is_gone(error: &Error) -> bool {
 /// Deletes groups. Returns false if any still exist.
 async fn delete(client: &mut Client, groups: &[String]) -> bool {
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    let mut all_gone = true;
+    let mut all_deleted = true;
     for id in groups {
         match collect::delete(client, id).await {
             Ok(()) => deleted.push(format!("'{id}'")),
             Err(error) => {
-                all_gone &= is_gone(&error);
+                all_deleted &= is_not_found(&error);
                 failed.push(format!(
                     "* Group '{id}' could not be deleted due to: {}",
                     output::with_exception(&error)
@@ -248,5 +248,5 @@ async fn delete(client: &mut Client, groups: &[String]) -> bool {
             "\nThese consumer groups were deleted successfully: {deleted}\n"
         ));
     }
-    all_gone
+    all_deleted
 }

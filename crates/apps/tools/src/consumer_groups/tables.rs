@@ -111,7 +111,7 @@ fn offset_cells(group: &Group, row: &Row) -> [String; 10] {
     let epoch = committed
         .map(|(_, epoch)| *epoch)
         .filter(|epoch| *epoch >= 0);
-    let end = row.tp.and_then(|tp| group.ends.get(tp)).copied();
+    let end = row.tp.and_then(|tp| group.end_offsets.get(tp)).copied();
     let lag = current.zip(end).map(|(current, end)| end - current);
     let number = |value: Option<i64>| value.map_or("-".to_string(), |value| value.to_string());
     [

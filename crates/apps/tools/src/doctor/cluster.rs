@@ -97,8 +97,8 @@ pub async fn inspect(settings: Settings) -> Result<Cluster, Error> {
         .live_brokers()
         .filter(|broker| broker.reached.is_ok())
     {
-        let led = probe::LedPartitions::of(&snapshot, broker.id);
-        probing.spawn(probe::run(settings.clone(), broker.clone(), led, deadline));
+        let leader_partitions = probe::LeaderPartitions::of(&snapshot, broker.id);
+        probing.spawn(probe::run(settings.clone(), broker.clone(), leader_partitions, deadline));
     }
     let (probes, bootstrap_ips, other_quorums) = tokio::join!(
         probing.join_all(),

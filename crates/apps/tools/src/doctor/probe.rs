@@ -54,26 +54,26 @@ pub struct ProbedListener {
 
 /// The partitions that a broker leads: each topic's name, whether it is internal, and the partition indexes.
 #[derive(Clone, Debug, Default)]
-pub struct LedPartitions(Vec<(Str, bool, Vec<i32>)>);
+pub struct LeaderPartitions(Vec<(Str, bool, Vec<i32>)>);
 
-impl LedPartitions {
-    pub fn of(snapshot: &Snapshot, broker: i32) -> LedPartitions {
-        let led = snapshot.topics.iter().filter_map(|(name, topic)| {
-            let led = topic
+impl LeaderPartitions {
+    pub fn of(snapshot: &Snapshot, broker: i32) -> LeaderPartitions {
+        let indexes = snapshot.topics.iter().filter_map(|(name, topic)| {
+            let indexes = topic
                 .partitions
                 .iter()
                 .filter(|(_, partition)| partition.leader == Some(broker));
-            let led: Vec<i32> = led.map(|(index, _)| *index).collect();
-            (!led.is_empty()).then(|| (Str::copy(name), topic.is_internal, led))
+            let indexes: Vec<i32> = indexes.map(|(index, _)| *index).collect();
+            (!indexes.is_empty()).then(|| (Str::copy(name), topic.is_internal, indexes))
         });
-        LedPartitions(led.collect())
+        LeaderPartitions(indexes.collect())
     }
 }
 
 pub async fn run(
     settings: Arc<Settings>,
     broker: Broker,
-    led: LedPartitions,
+    leader_partitions: LeaderPartitions,
     deadline: Instant,
 ) -> (i32, Probe) {
     let (name, address) = (format!("broker {}", broker.id), &broker.address);
@@ -81,8 +81,8 @@ pub async fn run(
         match cluster::open(address, (&name, true), &settings.config, deadline).await {
             Ok(connection) => {
                 let (open, timestamps) = tokio::join!(
-                    open_transactions(&connection, &led, deadline),
-                    max_timestamps(&connection, &led, deadline)
+                    open_transactions(&connection, &leader_partitions, deadline),
+                    max_timestamps(&connection, &leader_partitions, deadline)
                 );
                 (Some(connection), open, timestamps)
             }
@@ -180,10 +180,10 @@ fn partition_error(code: i16) -> Probed<()> {
 
 async fn open_transactions(
     connection: &Connection,
-    led: &LedPartitions,
+    leader_partitions: &LeaderPartitions,
     deadline: Instant,
 ) -> Partial<Open> {
-    let topics = led.0.iter().map(|(name, _, partitions)| TopicRequest {
+    let topics = leader_partitions.0.iter().map(|(name, _, partitions)| TopicRequest {
         name: name.clone(),
         partition_indexes: partitions.clone(),
     });
@@ -215,7 +215,7 @@ async fn open_transactions(
 
 async fn max_timestamps(
     connection: &Connection,
-    led: &LedPartitions,
+    leader_partitions: &LeaderPartitions,
     deadline: Instant,
 ) -> Partial<(TopicPartition, i64)> {
     if connection.version(ApiKey::ListOffsets) < Some(MAX_TIMESTAMP_SINCE) {
@@ -229,7 +229,7 @@ async fn max_timestamps(
         current_leader_epoch: -1,
         timestamp: MAX_TIMESTAMP,
     };
-    let external = led.0.iter().filter(|(_, is_internal, _)| !is_internal);
+    let external = leader_partitions.0.iter().filter(|(_, is_internal, _)| !is_internal);
     let topics = external.map(|(name, _, partitions)| ListOffsetsTopic {
         name: name.clone(),
         partitions: partitions.iter().map(partition).collect(),

@@ -222,9 +222,9 @@ async fn starts(client: &mut Client, topic: &Str) -> Result<BTreeMap<(Str, i32),
     }
     let requested = partitions.into_iter();
     let requested = requested.map(|partition| ((topic.clone(), partition), offsets::LATEST));
-    let ends = offsets::look_up(client, &requested.collect()).await;
+    let end_offsets = offsets::look_up(client, &requested.collect()).await;
     let start = |(tp, end): (TopicPartition, Result<i64, Error>)| Ok((tp, Start::Offset(end?)));
-    let starts: Result<_, Error> = ends.map_err(stop)?.into_iter().map(start).collect();
+    let starts: Result<_, Error> = end_offsets.map_err(stop)?.into_iter().map(start).collect();
     starts.map_err(stop)
 }
 

@@ -154,9 +154,9 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             scope.spawn(move || milena_client::run(measure(&properties, plan, at + 1)))
         };
         let members: Vec<_> = ids.iter().enumerate().map(member).collect();
-        let ends = members.into_iter().map(|member| member.join());
-        let ends = ends.map(|end| end.expect("a member does not panic"));
-        ends.collect::<Result<Vec<Read>, Stop>>()
+        let results = members.into_iter().map(|member| member.join());
+        let results = results.map(|end| end.expect("a member does not panic"));
+        results.collect::<Result<Vec<Read>, Stop>>()
     })?;
     let ended = now_millis();
     let line = |read: &Read| line(&plan.date_format, (started, ended), read, read);

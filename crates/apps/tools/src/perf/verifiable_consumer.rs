@@ -176,7 +176,7 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
                 batch = &mut polling => Some(batch),
                 _ = interrupt.recv() => None,
                 _ = terminate.recv() => None,
-                () = reader.gone() => None,
+                () = reader.closed() => None,
             };
             stopped = ended.is_none();
             match ended {
@@ -219,9 +219,9 @@ fn print_event(name: &str, members: &[(&str, String)]) {
 
 /// Prints a change of the assignment: first revoked partitions, then assigned ones.
 fn print_assignment(known: &mut BTreeSet<TopicPartition>, now: BTreeSet<TopicPartition>) {
-    let gone: BTreeSet<TopicPartition> = known.difference(&now).cloned().collect();
+    let revoked: BTreeSet<TopicPartition> = known.difference(&now).cloned().collect();
     let came: BTreeSet<TopicPartition> = now.difference(known).cloned().collect();
-    for (name, changed) in [("partitions_revoked", gone), ("partitions_assigned", came)] {
+    for (name, changed) in [("partitions_revoked", revoked), ("partitions_assigned", came)] {
         if !changed.is_empty() {
             print_event(name, &[("partitions", partitions(&changed))]);
         }

@@ -204,7 +204,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
                 batch = &mut polling => Some(batch),
                 _ = interrupt.recv() => None,
                 _ = terminate.recv() => None,
-                () = reader.gone() => None,
+                () = reader.closed() => None,
             };
             stopped = ended.is_none();
             match ended {

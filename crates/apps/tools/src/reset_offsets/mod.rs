@@ -208,9 +208,9 @@ async fn at(
 async fn within(client: &mut Client, plan: Plan) -> Result<Plan, Failure> {
     let partitions: BTreeSet<TopicPartition> = plan.keys().cloned().collect();
     let starts = look_up(client, &partitions, EARLIEST).await?;
-    let ends = look_up(client, &partitions, LATEST).await?;
+    let end_offsets = look_up(client, &partitions, LATEST).await?;
     let moved = plan.into_iter().map(|(tp, offset)| {
-        let (start, end) = (starts[&tp], ends[&tp]);
+        let (start, end) = (starts[&tp], end_offsets[&tp]);
         let (bound, how) = match offset {
             _ if offset > end => (end, "higher than latest"),
             _ if offset < start => (start, "lower than earliest"),

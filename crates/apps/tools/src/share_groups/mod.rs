@@ -12,7 +12,7 @@ use milena_client::{Client, Error, now_millis};
 use milena_protocol::Str;
 
 use crate::connect;
-use crate::consumer_groups::{self, is_gone};
+use crate::consumer_groups::{self, is_not_found};
 use crate::options::Options;
 use crate::reset_offsets::{self, Failure, Plan, Strategy, csv};
 use crate::output::{self, Stop, out};
@@ -151,7 +151,7 @@ async fn describe(
 async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, Failure> {
     let listed = collect::list(client, &[]).await?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
-    let mut all_gone = true;
+    let mut all_deleted = true;
     for id in groups {
         let known = listed.iter().find(|group| group.id == *id);
         let reason = match known.map(|group| group.state.as_str()) {
@@ -165,12 +165,12 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
                     continue;
                 }
                 Err(error) => {
-                    all_gone &= is_gone(&error);
+                    all_deleted &= is_not_found(&error);
                     output::with_exception(&error)
                 }
             },
             Some(_) => {
-                all_gone = false;
+                all_deleted = false;
                 let class = "org.apache.kafka.common.errors.GroupNotEmptyException";
                 format!("{class}: Share group '{id}' is not EMPTY.")
             }
@@ -195,7 +195,7 @@ async fn delete(client: &mut Client, groups: &BTreeSet<String>) -> Result<bool, 
             "\nThese share groups were deleted successfully: {deleted}\n"
         ));
     }
-    Ok(all_gone)
+    Ok(all_deleted)
 }
 
 /// Resets offsets, or shows the new ones. Returns false if there were none.
@@ -272,5 +272,5 @@ async fn delete_offsets(
     };
     out(tables::deleted(&results));
     let mut errors = results.values().filter_map(|result| result.as_ref().err());
-    Ok(errors.all(is_gone))
+    Ok(errors.all(is_not_found))
 }

@@ -11,7 +11,7 @@ use super::collect::{self, Group};
 use super::tables;
 use crate::consumer_groups::change::{delete_partitions, named};
 use crate::consumer_groups::collect::{commit, committed_by, missing};
-use crate::consumer_groups::{self, is_gone};
+use crate::consumer_groups::{self, is_not_found};
 use crate::options::Options;
 use crate::reset_offsets::{Failure, Plan, STRATEGIES, Strategy, csv};
 use crate::output::{self, out};
@@ -131,7 +131,7 @@ pub async fn delete(
     let listed = collect::list(client, &[]).await?;
     let (mut deleted, mut failed) = (Vec::new(), Vec::new());
     let mut internal = BTreeMap::new();
-    let mut all_gone = true;
+    let mut all_deleted = true;
     for id in groups {
         let known = listed.iter().find(|group| group.id == *id);
         let reason = match known.map(|group| group.state.as_str()) {
@@ -145,12 +145,12 @@ pub async fn delete(
                     continue;
                 }
                 Err(error) => {
-                    all_gone &= is_gone(&error);
+                    all_deleted &= is_not_found(&error);
                     output::with_exception(&error)
                 }
             },
             Some(_) => {
-                all_gone = false;
+                all_deleted = false;
                 let class = "org.apache.kafka.common.errors.GroupNotEmptyException";
                 format!("{class}: Streams group '{id}' is not EMPTY.")
             }
@@ -176,7 +176,7 @@ pub async fn delete(
         }
     }
     internal.retain(|_, topics| !topics.is_empty());
-    Ok(delete_internal(client, &internal).await && all_gone)
+    Ok(delete_internal(client, &internal).await && all_deleted)
 }
 
 /// Deletes a group. Returns the internal topics to delete with it.

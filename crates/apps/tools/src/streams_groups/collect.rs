@@ -104,13 +104,13 @@ pub async fn progress(
     let partitions = group.read();
     let at = |time: i64| partitions.iter().map(|tp| (tp.clone(), time)).collect();
     let starts = offsets::look_up(client, &at(EARLIEST)).await?;
-    let ends = offsets::look_up(client, &at(LATEST)).await?;
+    let end_offsets = offsets::look_up(client, &at(LATEST)).await?;
     let committed = collect::committed_by(client, &group.described.group_id).await?;
     let known = |tp: TopicPartition| {
         let progress = Progress {
             committed: committed.get(&tp).copied(),
             start: starts[&tp].clone()?,
-            end: ends[&tp].clone()?,
+            end: end_offsets[&tp].clone()?,
         };
         Ok::<_, Error>((tp, progress))
     };

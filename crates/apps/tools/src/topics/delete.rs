@@ -25,7 +25,7 @@ pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Erro
         let response = connection.call(&request).await?;
         let mut failed = Ok(());
         for topic in &response.responses {
-            match gone(topic) {
+            match check_deleted(topic) {
                 Ok(()) => mark_deleted(&mut left, topic),
                 Err(error) => failed = failed.and(Err(error)),
             }
@@ -54,7 +54,7 @@ fn request(topics: &BTreeMap<Str, Uuid>, by_id: bool) -> DeleteTopicsRequest {
 }
 
 /// An unknown topic was deleted by an earlier attempt or by another client.
-fn gone(topic: &DeletableTopicResult) -> Result<(), Error> {
+fn check_deleted(topic: &DeletableTopicResult) -> Result<(), Error> {
     match Error::check(topic.error_code, topic.error_message.as_deref()) {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(()),
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicId) => Ok(()),

@@ -163,20 +163,20 @@ impl<'a> StoredOffsets<'a> {
         match ShareCoordinatorValue::decode(key.type_id(), value).ok()?.0 {
             ShareCoordinatorValue::ShareSnapshot(mut snapshot) => {
                 let batches = std::mem::take(&mut snapshot.state_batches);
-                let ends = batches
+                let end_offsets = batches
                     .iter()
                     .map(|batch| batch.last_offset.saturating_add(1));
-                let reach = ends.fold(snapshot.start_offset, i64::max);
+                let reach = end_offsets.fold(snapshot.start_offset, i64::max);
                 self.shares.insert(id, (snapshot, reach));
             }
             ShareCoordinatorValue::ShareUpdate(update) => {
                 let (snapshot, reach) = self.shares.get_mut(&id)?;
                 snapshot.start_offset = snapshot.start_offset.max(update.start_offset);
-                let ends = update
+                let end_offsets = update
                     .state_batches
                     .iter()
                     .map(|batch| batch.last_offset.saturating_add(1));
-                *reach = ends.fold(snapshot.start_offset.max(*reach), i64::max);
+                *reach = end_offsets.fold(snapshot.start_offset.max(*reach), i64::max);
             }
         }
         Some(())

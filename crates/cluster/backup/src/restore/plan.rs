@@ -26,7 +26,7 @@ const CONCURRENT_PARTITIONS: usize = 16;
 type Positions = BTreeMap<TopicIdPartition, (Timestamp, Position)>;
 
 /// For each partition, the high watermark at the last complete backup of its leader.
-type CompleteEnds = BTreeMap<TopicIdPartition, Offset>;
+type CompleteEndOffsets = BTreeMap<TopicIdPartition, Offset>;
 
 /// What a restore brings back.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ impl Plan {
     async fn positions(
         &mut self,
         storage: &RemoteStorage,
-    ) -> Result<(Positions, CompleteEnds), Error> {
+    ) -> Result<(Positions, CompleteEndOffsets), Error> {
         let layout = &self.backup.layout;
         let mut files = BTreeMap::new();
         for object in list(storage, &layout.positions_dir()).await?.iter().rev() {
@@ -145,15 +145,15 @@ impl Plan {
         }
         let mut files = Vec::from_iter(files);
         files.sort_by_key(|(_, (time, _))| *time);
-        let (mut latest, mut ends) = (Positions::new(), CompleteEnds::new());
+        let (mut latest, mut end_offsets) = (Positions::new(), CompleteEndOffsets::new());
         for ((_, is_complete), (time, positions)) in files {
             // Format version 1 does not show whether a part is complete.
             if is_complete && self.backup.generation.id != VERSION_1 {
-                ends.extend(positions.iter().map(|(id, it)| (*id, it.high_watermark)));
+                end_offsets.extend(positions.iter().map(|(id, it)| (*id, it.high_watermark)));
             }
             latest.extend(positions.into_iter().map(|(id, it)| (id, (time, it))));
         }
-        Ok((latest, ends))
+        Ok((latest, end_offsets))
     }
 
     async fn add_partitions(
@@ -161,10 +161,10 @@ impl Plan {
         storage: &RemoteStorage,
         config: &NodeConfig,
     ) -> Result<(), Error> {
-        let (positions, ends) = self.positions(storage).await?;
+        let (positions, end_offsets) = self.positions(storage).await?;
         let (image, layout) = (self.image.clone(), self.backup.layout.clone());
         let mut pieces = layout.pieces(storage, &layout.logs_dir()).await?;
-        self.find_missing_ends(&pieces, &positions, &ends);
+        self.find_missing_last_pieces(&pieces, &positions, &end_offsets);
         let mut tiered = self.tiered_partitions(storage, &positions, config).await?;
         for topic in image.topics.iter() {
             for (index, partition) in &topic.partitions {
@@ -201,13 +201,13 @@ impl Plan {
     }
 
     /// No later piece shows that the last one of a log is missing, but the offsets of a complete backup do.
-    fn find_missing_ends(
+    fn find_missing_last_pieces(
         &mut self,
         pieces: &BTreeMap<TopicIdPartition, Vec<Piece>>,
         positions: &Positions,
-        ends: &CompleteEnds,
+        end_offsets: &CompleteEndOffsets,
     ) {
-        for (id, end) in ends {
+        for (id, end) in end_offsets {
             let topic = self.image.topics.get(id.topic_id);
             let Some(topic) = topic.filter(|it| has_log_backup(&self.image, &it.name)) else {
                 continue;

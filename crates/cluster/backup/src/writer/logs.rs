@@ -6,7 +6,7 @@ use milena_log::{LogReader, ReadError};
 use milena_records::check_replicated;
 use milena_tiered::storage::BlobWriter;
 
-use super::{Host, LedPartition, Progress, Round};
+use super::{Host, LeaderPartition, Progress, Round};
 use crate::Error;
 use crate::blobs::{self, Stored};
 use crate::layout::{Piece, current_chain};
@@ -28,27 +28,27 @@ impl<H: Host> Round<'_, H> {
     pub(super) async fn back_up_log(
         &self,
         id: TopicIdPartition,
-        led: &LedPartition,
+        leader: &LeaderPartition,
         progress: &mut Progress,
     ) -> Result<Outcome, Error> {
-        let (now, end) = (self.now(), led.high_watermark);
+        let (now, end) = (self.now(), leader.high_watermark);
         let known = progress.get(&id).copied();
-        if end > led.reader.log_start() && known.is_none_or(|(_, to)| to != end) {
+        if end > leader.reader.log_start() && known.is_none_or(|(_, to)| to != end) {
             let dir = self.layout.partition_dir(id);
             let mut listed = self.layout.pieces(self.storage, &dir).await?;
             let pieces = listed.remove(&id).unwrap_or_default();
             let chain = current_chain(&pieces);
             let (current, stored) = match chain.last() {
                 // The high watermark of a new leader is briefly lower than that of the previous one.
-                Some(last) if last.to >= end && is_prefix_of(last, &led.reader) => {
+                Some(last) if last.to >= end && is_prefix_of(last, &leader.reader) => {
                     (last.chain, None)
                 }
-                Some(last) if can_extend(&chain, led, known, now) => {
-                    (last.chain, Some(self.extend(id, led, last).await?))
+                Some(last) if can_extend(&chain, leader, known, now) => {
+                    (last.chain, Some(self.extend(id, leader, last).await?))
                 }
-                Some(last) if is_lost(last, led)? => return Ok(Outcome::Truncated),
+                Some(last) if is_lost(last, leader)? => return Ok(Outcome::Truncated),
                 last => {
-                    let (chain, stored) = self.begin_chain(id, led, last).await?;
+                    let (chain, stored) = self.begin_chain(id, leader, last).await?;
                     (chain, Some(stored))
                 }
             };
@@ -78,16 +78,16 @@ impl<H: Host> Round<'_, H> {
     async fn begin_chain(
         &self,
         id: TopicIdPartition,
-        led: &LedPartition,
+        leader: &LeaderPartition,
         previous: Option<&Piece>,
     ) -> Result<((Epoch, Timestamp), Stored), Error> {
         let time = self.time_after(previous);
-        let (chain, from) = ((led.leader_epoch, time), led.reader.log_start());
-        let (first, stored) = self.write_piece(id, led, chain, from, time).await?;
+        let (chain, from) = ((leader.leader_epoch, time), leader.reader.log_start());
+        let (first, stored) = self.write_piece(id, leader, chain, from, time).await?;
         // During a long copy, the cleaner may have removed records in favor of ones that were appended since.
-        match self.host.led(id) {
-            Some(led) if led.high_watermark > first.to => {
-                Ok((chain, self.extend(id, &led, &first).await?))
+        match self.host.leader_partition(id) {
+            Some(leader) if leader.high_watermark > first.to => {
+                Ok((chain, self.extend(id, &leader, &first).await?))
             }
             _ => Ok((chain, stored)),
         }
@@ -96,11 +96,11 @@ impl<H: Host> Round<'_, H> {
     async fn extend(
         &self,
         id: TopicIdPartition,
-        led: &LedPartition,
+        leader: &LeaderPartition,
         last: &Piece,
     ) -> Result<Stored, Error> {
         let time = self.time_after(Some(last));
-        let written = self.write_piece(id, led, last.chain, last.to, time);
+        let written = self.write_piece(id, leader, last.chain, last.to, time);
         Ok(written.await?.1)
     }
 
@@ -113,13 +113,13 @@ impl<H: Host> Round<'_, H> {
     async fn write_piece(
         &self,
         id: TopicIdPartition,
-        led: &LedPartition,
+        leader: &LeaderPartition,
         chain: (Epoch, Timestamp),
         from: Offset,
         time: Timestamp,
     ) -> Result<(Piece, Stored), Error> {
-        let to = led.high_watermark;
-        let last_epoch = epoch_before(&led.reader, to);
+        let to = leader.high_watermark;
+        let last_epoch = epoch_before(&leader.reader, to);
         let piece = Piece {
             chain,
             from,
@@ -132,14 +132,14 @@ impl<H: Host> Round<'_, H> {
             .storage
             .write_blob(&self.layout.piece(id, &piece))
             .await?;
-        let mut written = copy(&led.reader, from, to, &mut blob).await;
+        let mut written = copy(&leader.reader, from, to, &mut blob).await;
         // Only a follower truncates its log.
         if self
             .host
-            .led(id)
-            .is_none_or(|now| now.leader_epoch != led.leader_epoch)
+            .leader_partition(id)
+            .is_none_or(|now| now.leader_epoch != leader.leader_epoch)
         {
-            let partition = led.reader.partition();
+            let partition = leader.reader.partition();
             written = Err(Error::Local(format!(
                 "the leader of {partition} changed during its backup"
             )));
@@ -159,12 +159,12 @@ fn is_prefix_of(piece: &Piece, reader: &LogReader) -> bool {
 }
 
 /// Whether the log lacks the end of its backup, although it has not deleted those records.
-fn is_lost(last: &Piece, led: &LedPartition) -> Result<bool, Error> {
-    if last.to <= led.reader.log_start() || is_prefix_of(last, &led.reader) {
+fn is_lost(last: &Piece, leader: &LeaderPartition) -> Result<bool, Error> {
+    if last.to <= leader.reader.log_start() || is_prefix_of(last, &leader.reader) {
         return Ok(false);
     }
-    if last.last_epoch.max(last.chain.0) > led.leader_epoch {
-        let partition = led.reader.partition();
+    if last.last_epoch.max(last.chain.0) > leader.leader_epoch {
+        let partition = leader.reader.partition();
         return Err(Error::Local(format!(
             "a later leader has backed up {partition}"
         )));
@@ -174,7 +174,7 @@ fn is_lost(last: &Piece, led: &LedPartition) -> Result<bool, Error> {
 
 fn can_extend(
     chain: &[Piece],
-    led: &LedPartition,
+    leader: &LeaderPartition,
     known: Option<(Timestamp, Offset)>,
     now: Timestamp,
 ) -> bool {
@@ -185,10 +185,10 @@ fn can_extend(
         .filter(|(_, to)| *to == last.to)
         .map_or(last.time, |(time, _)| time);
     // After that time, the cleaner may have removed a tombstone or a marker that the chain lacks.
-    let is_recent = now.0.saturating_sub(complete_at.0) < led.delete_retention_ms / 2;
+    let is_recent = now.0.saturating_sub(complete_at.0) < leader.delete_retention_ms / 2;
     let growth: u64 = rest.iter().map(|piece| piece.stored_bytes).sum();
     is_recent
-        && is_prefix_of(last, &led.reader)
+        && is_prefix_of(last, &leader.reader)
         && chain.len() < CHAIN_PIECES_MAX
         && growth <= first.stored_bytes.max(CHAIN_GROWTH_MIN)
 }

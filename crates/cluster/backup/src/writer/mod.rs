@@ -45,7 +45,7 @@ pub trait Host: Send + Sync {
     fn image(&self) -> Option<Arc<Image>>;
 
     /// The partition, if this broker leads it.
-    fn led(&self, id: TopicIdPartition) -> Option<LedPartition>;
+    fn leader_partition(&self, id: TopicIdPartition) -> Option<LeaderPartition>;
 
     /// Requests that the controller record a generation. The result appears in the metadata.
     fn propose(&self, generation: &Generation);
@@ -83,7 +83,7 @@ pub struct Identity {
     pub checkpoint: PathBuf,
 }
 
-pub struct LedPartition {
+pub struct LeaderPartition {
     pub reader: LogReader,
     pub leader_epoch: Epoch,
     pub high_watermark: Offset,
@@ -105,7 +105,7 @@ type Progress = BTreeMap<TopicIdPartition, (Timestamp, Offset)>;
 #[derive(Default)]
 struct Leadership {
     offset: Option<Offset>,
-    led: BTreeSet<TopicIdPartition>,
+    partitions: BTreeSet<TopicIdPartition>,
 }
 
 impl Leadership {
@@ -113,13 +113,13 @@ impl Leadership {
     fn has_grown(
         &mut self,
         offset: Offset,
-        led: impl FnOnce() -> BTreeSet<TopicIdPartition>,
+        current_partitions: impl FnOnce() -> BTreeSet<TopicIdPartition>,
     ) -> bool {
         if self.offset.replace(offset) == Some(offset) {
             return false;
         }
-        let before = std::mem::replace(&mut self.led, led());
-        !self.led.is_subset(&before)
+        let before = std::mem::replace(&mut self.partitions, current_partitions());
+        !self.partitions.is_subset(&before)
     }
 }
 
@@ -178,13 +178,13 @@ impl<H: Host> Writer<H> {
     }
 }
 
-fn led_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> {
-    let mut led = Vec::new();
+fn leader_partitions(image: &Image, node: i32) -> Vec<(TopicIdPartition, &str)> {
+    let mut partitions = Vec::new();
     for topic in image.topics.iter() {
         let own = topic.partitions.iter().filter(|(_, it)| it.leader == node);
-        led.extend(own.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)));
+        partitions.extend(own.map(|(index, _)| (TopicIdPartition::new(topic.id, *index), &*topic.name)));
     }
-    led
+    partitions
 }
 
 fn has_tiered_topic(image: &Image) -> bool {
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_newly_led_partition_causes_an_early_backup() {
+    fn only_a_new_leadership_causes_an_early_backup() {
         let mut leadership = Leadership::default();
         let mut has_grown = |offset, indexes: &[i32]| {
             let id = |index: &i32| TopicIdPartition {

@@ -5,7 +5,7 @@ use milena_metadata::Image;
 use milena_tiered::{RemoteStorage, catalog};
 
 use super::logs::Outcome;
-use super::{Host, Progress, SoleWriter, led_partitions};
+use super::{Host, Progress, SoleWriter, leader_partitions};
 use crate::blobs::{self, Position, Positions, Stored};
 use crate::layout::{Layout, Part, list};
 use crate::proof::Superseded;
@@ -45,18 +45,18 @@ impl<H: Host> Round<'_, H> {
     ) -> Result<Option<String>, Error> {
         let (time, mut result) = (self.now(), Ok(None));
         let (mut positions, mut is_complete) = (Positions::new(), true);
-        for (id, topic) in led_partitions(self.image, self.node) {
-            let Some(led) = self.host.led(id) else {
+        for (id, topic) in leader_partitions(self.image, self.node) {
+            let Some(leader) = self.host.leader_partition(id) else {
                 is_complete = false;
                 continue;
             };
             let position = Position {
-                log_start: led.reader.log_start(),
-                high_watermark: led.high_watermark,
+                log_start: leader.reader.log_start(),
+                high_watermark: leader.high_watermark,
             };
             let is_state = [SHARE_STATE_TOPIC, catalog::TOPIC].contains(&topic);
-            if is_state || (led.is_compacted && topic != TRANSACTIONS_TOPIC) {
-                match self.back_up_log(id, &led, progress).await {
+            if is_state || (leader.is_compacted && topic != TRANSACTIONS_TOPIC) {
+                match self.back_up_log(id, &leader, progress).await {
                     Ok(Outcome::Current) => {}
                     Ok(Outcome::Truncated) => return Ok(Some(name(topic, id))),
                     // Each further request to a failing store would take its whole timeout.

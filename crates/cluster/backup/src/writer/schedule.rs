@@ -13,7 +13,7 @@ use tracing::{error, info, warn};
 use super::claims::Claims;
 use super::neighbors::Neighbors;
 use super::{
-    Host, Leadership, Progress, Round, Settings, Status, Writer, has_tiered_topic, led_partitions,
+    Host, Leadership, Progress, Round, Settings, Status, Writer, has_tiered_topic, leader_partitions,
 };
 use crate::Error;
 use crate::layout::{VERSION_1, list};
@@ -192,14 +192,14 @@ impl<H: Host> Schedule<H> {
 
     fn is_backup_due(&mut self, image: &Image, settings: Settings, now: Instant) -> bool {
         let (term, node) = (&mut self.term, self.writer.identity.node);
-        let led = || {
-            led_partitions(image, node)
+        let partitions = || {
+            leader_partitions(image, node)
                 .into_iter()
                 .map(|it| it.0)
                 .collect()
         };
         // The former leader's next backup drops the partition's offsets, so they must not wait for the interval.
-        term.is_urgent |= term.leadership.has_grown(image.provenance.offset, led);
+        term.is_urgent |= term.leadership.has_grown(image.provenance.offset, partitions);
         let wait_max = if term.is_urgent {
             RETRY_INTERVAL
         } else {

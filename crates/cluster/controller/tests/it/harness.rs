@@ -162,9 +162,9 @@ impl Harness {
         for query in &queries {
             let requested = query.partitions.iter();
             let requested = requested.filter(|_| !self.mute.contains(&query.broker));
-            let ends = requested.map(|a| (a.id, self.log_end(query.broker, a.id)));
-            let ends = ends.collect();
-            self.controller.on_log_ends(query, &ends, self.now);
+            let log_ends = requested.map(|a| (a.id, self.log_end(query.broker, a.id)));
+            let log_ends = log_ends.collect();
+            self.controller.on_log_ends(query, &log_ends, self.now);
         }
         !queries.is_empty()
     }

@@ -110,8 +110,8 @@ fn deleting_a_topic_deletes_its_configuration() {
         name: "retention.ms".into(),
         value: Some("1".into()),
     };
-    let gone = RemoveTopicRecord { topic_id: ID };
-    let image = image(&[topic(), config.into(), gone.into()]);
+    let removal = RemoveTopicRecord { topic_id: ID };
+    let image = image(&[topic(), config.into(), removal.into()]);
     assert_eq!(image, Image::default());
 }
 
@@ -167,21 +167,21 @@ fn deleting_a_scram_user_leaves_the_others() {
         ..UserScramCredentialRecord::default()
     };
     let names = ["alice", "bob", "carol", "dave"];
-    for gone in names {
+    for deleted in names {
         let mut records: Vec<MetadataRecord> = Vec::new();
         records.extend(names.map(|name| user(name, 1).into()));
-        records.push(user(gone, 2).into());
+        records.push(user(deleted, 2).into());
         let removal = RemoveUserScramCredentialRecord {
-            name: gone.into(),
+            name: deleted.into(),
             mechanism: 1,
         };
         records.push(removal.into());
         let one_by_one = image(&records);
         let kept: Vec<_> = one_by_one.security.scram.keys().cloned().collect();
-        let others = names.into_iter().filter(|name| *name != gone);
+        let others = names.into_iter().filter(|name| *name != deleted);
         let others = others.map(|name| (1, Str::from(name)));
-        let others: Vec<_> = others.chain([(2, Str::from(gone))]).collect();
-        assert_eq!(kept, others, "{gone} was deleted");
+        let others: Vec<_> = others.chain([(2, Str::from(deleted))]).collect();
+        assert_eq!(kept, others, "{deleted} was deleted");
         // At startup, the records are replayed in one batch.
         let mut loader = Loader::default();
         let last = Provenance::default();

@@ -434,7 +434,7 @@ impl Raft {
 
     /// Changes the role. The new state is durable before any later message is sent.
     fn become_role(&mut self, role: Role, out: &mut Vec<Effect>) -> Result<(), Fault> {
-        let led = matches!(self.role, Role::Leader(_));
+        let was_leader = matches!(self.role, Role::Leader(_));
         if let Role::Leader(leader) = &mut self.role
             && let Some(mut change) = leader.change.take()
         {
@@ -454,7 +454,7 @@ impl Raft {
             out.push(Effect::Persist(bytes));
             self.persisted = Some(state);
         }
-        if led {
+        if was_leader {
             // The responses name the leader, so parked fetches are rejected after the role transition.
             self.refuse_parked(ErrorCode::NotLeaderOrFollower, out);
         }
@@ -575,10 +575,10 @@ impl Raft {
         if let (Some(earliest), Some(latest)) =
             (self.log.earliest_snapshot(), self.log.latest_snapshot())
         {
-            let gone = offset < start
+            let is_deleted = offset < start
                 || (offset == start && epoch != earliest.epoch)
                 || epoch < earliest.epoch;
-            if gone {
+            if is_deleted {
                 return Position::Snapshot(latest);
             }
         }

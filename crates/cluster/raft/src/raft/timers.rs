@@ -134,10 +134,10 @@ impl Raft {
         let Role::Follower(role) = &self.role else {
             return Ok(false);
         };
-        let gone = role.fetch_at <= now.mono || role.fetch_at == Instant::NEVER;
+        let timed_out = role.fetch_at <= now.mono || role.fetch_at == Instant::NEVER;
         let leader = role.leader.clone();
         if self.may_become_candidate() {
-            if gone && !self.stopping {
+            if timed_out && !self.stopping {
                 // A leader that resigned or exited did not time out.
                 if role.given_up_until.is_none() && !role.has_leader_resigned {
                     self.on_timeout(now.mono);
@@ -147,7 +147,7 @@ impl Raft {
             }
             self.report_to_leader(&leader, now, out);
             self.fetch_from(leader, now, out);
-        } else if gone {
+        } else if timed_out {
             self.stop_fetching_from_leader();
             self.fetch_from_bootstrap(now, out);
         } else if self.peers.timed_out(leader.id, now.mono) {

@@ -112,8 +112,8 @@ fn play(seed: u64) {
         chaos.step();
     }
     chaos.heal();
-    let ends = chaos.world.ends();
-    let agree = ends.windows(2).all(|pair| {
+    let logs = chaos.world.log_states();
+    let agree = logs.windows(2).all(|pair| {
         let (short, long) = if pair[0].1.len() < pair[1].1.len() {
             (&pair[0], &pair[1])
         } else {
@@ -124,7 +124,7 @@ fn play(seed: u64) {
     let active = chaos.world.active();
     assert!(
         active.len() == 1 && agree,
-        "seed {seed}: active {active:?}, ends {ends:?}\n{}",
+        "seed {seed}: active {active:?}, ends {logs:?}\n{}",
         chaos.history.join("\n")
     );
 }

@@ -754,7 +754,7 @@ impl World {
     }
 
     /// The high watermark and the log of each replica, to compare them.
-    pub fn ends(&self) -> Vec<(Offset, String)> {
+    pub fn log_states(&self) -> Vec<(Offset, String)> {
         let nodes = self.nodes.values();
         nodes
             .map(|node| {

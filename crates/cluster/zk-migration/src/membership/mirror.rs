@@ -46,12 +46,12 @@ impl Mirror {
         has_changed: bool,
     ) -> Result<bool, Code> {
         // A topic that was recreated with the same name must not keep znodes of its predecessor.
-        let gone = self.topics.iter().filter(|(name, shown)| {
+        let deleted = self.topics.iter().filter(|(name, shown)| {
             let today = image.topics.named(name);
             today.is_none_or(|today| today.id != shown.topic.id)
         });
-        let gone: Vec<Str> = gone.map(|(name, _)| name.clone()).collect();
-        for name in gone {
+        let deleted: Vec<Str> = deleted.map(|(name, _)| name.clone()).collect();
+        for name in deleted {
             remove_topic(tree, &name)?;
             self.topics.remove(&name);
         }

@@ -155,9 +155,9 @@ pub fn note_returned(
 ) -> Result<Vec<i32>, MembershipError> {
     let written = TreeMetadata::read(tree)?.ok_or_else(no_metadata_error)?;
     tree.make(&format!("{RETURNED}/{node}"))?;
-    let gone = tree.children(RETURNED, false)?;
-    let gone: BTreeSet<i32> = gone.iter().filter_map(|id| id.parse().ok()).collect();
-    let left: Vec<i32> = written.brokers.difference(&gone).copied().collect();
+    let rolled_back = tree.children(RETURNED, false)?;
+    let rolled_back: BTreeSet<i32> = rolled_back.iter().filter_map(|id| id.parse().ok()).collect();
+    let left: Vec<i32> = written.brokers.difference(&rolled_back).copied().collect();
     if !is_last && !left.is_empty() {
         return Ok(left);
     }

@@ -44,7 +44,7 @@ const PASSWORD_SECRETS: [&str; 2] = ["password.encoder.secret", "password.encode
 /// ZooKeeper formats itself.
 pub const ADD_SCRAM: &str = "zookeeper.add.scram.";
 /// Keys that have no meaning in KRaft mode. Neither do keys that start with `zookeeper.` or `password.encoder.`
-const GONE: &[&str] = &[
+const OBSOLETE: &[&str] = &[
     "broker.id.generation.enable",
     "control.plane.listener.name",
     "inter.broker.protocol.version",
@@ -375,11 +375,11 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
     {
         AUTHORIZER.clone_into(class);
     }
-    let is_gone = |key: &str| {
+    let is_obsolete = |key: &str| {
         let old = ["zookeeper.", "password.encoder."];
-        old.iter().any(|prefix| key.starts_with(prefix)) || GONE.contains(&key)
+        old.iter().any(|prefix| key.starts_with(prefix)) || OBSOLETE.contains(&key)
     };
-    let gone = keys.extract_if(.., |key, _| is_gone(key));
+    let obsolete = keys.extract_if(.., |key, _| is_obsolete(key));
     // These keys are supported.
     let followed = [
         "broker.id.generation.enable",
@@ -392,19 +392,19 @@ fn drop_old_keys(keys: &mut BTreeMap<String, String>) -> Vec<Warning> {
         "zookeeper.session.timeout.ms",
         "zookeeper.set.acl",
     ];
-    let gone = gone.map(|(key, _)| key);
-    let gone: Vec<String> = gone
+    let obsolete = obsolete.map(|(key, _)| key);
+    let obsolete: Vec<String> = obsolete
         .filter(|key| {
             let passed_over = ["password.encoder.", "zookeeper.ssl.", ADD_SCRAM];
             !followed.contains(&&**key) && !passed_over.iter().any(|old| key.starts_with(old))
         })
         .collect();
-    if gone.is_empty() {
+    if obsolete.is_empty() {
         Vec::new()
     } else {
         vec![Warning(format!(
             "obsolete keys are ignored: {}",
-            gone.join(", ")
+            obsolete.join(", ")
         ))]
     }
 }

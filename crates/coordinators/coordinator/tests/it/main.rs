@@ -330,20 +330,20 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
         shard: SHARD,
         epoch: Some(Epoch(2)),
     });
-    let gone = || ToyResponse::Failed(ErrorCode::NotCoordinator);
+    let not_coordinator = || ToyResponse::Failed(ErrorCode::NotCoordinator);
     assert_eq!(
         out,
         [
-            reply(parked, gone()),
-            reply(appending, gone()),
-            reply(queued, gone()),
-            reply(kept, gone())
+            reply(parked, not_coordinator()),
+            reply(appending, not_coordinator()),
+            reply(queued, not_coordinator()),
+            reply(kept, not_coordinator())
         ]
     );
     assert_eq!(bench.appended(1), []);
     assert_eq!(bench.committed(2), []);
     let (late, out) = bench.dispatch(ToyOperation::Get("a"));
-    assert_eq!(out, [reply(late, gone())]);
+    assert_eq!(out, [reply(late, not_coordinator())]);
     assert_eq!(bench.dispatcher.next_deadline(), None);
 }
 

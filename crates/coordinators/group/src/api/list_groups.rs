@@ -16,7 +16,7 @@ use crate::context::ShardContext;
 
 impl Request<GroupShard> for ListGroupsRequest {
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, _: RequestContext, now: Now) {
-        let shards = dispatcher.possibly_led().into_iter();
+        let shards = dispatcher.candidate_shards().into_iter();
         let operations = shards.map(|shard| (shard, List)).collect();
         dispatcher.dispatch_each_large(to, operations, move |parts| build_response(&self, parts), now);
     }

@@ -302,8 +302,8 @@ impl ConsumerGroup {
             *counts.entry(regex).or_default() += 1;
         }
         let all = |(regex, count): &(&Str, usize)| self.regexes.get(*regex) == Some(count);
-        let gone = counts.into_iter().filter(all);
-        gone.map(|(regex, _)| regex.clone()).collect()
+        let unused = counts.into_iter().filter(all);
+        unused.map(|(regex, _)| regex.clone()).collect()
     }
 
     // Records.

@@ -98,8 +98,8 @@ impl Targeting<'_> {
         let group = self.group;
         let instance_id = member.instance_id.as_ref();
         let previous = instance_id.and_then(|id| group.static_members.get(id));
-        let gone = previous.filter(|id| **id != member.id);
-        let stay = group.in_order().filter(|of| Some(&of.id) != gone);
+        let replaced = previous.filter(|id| **id != member.id);
+        let stay = group.in_order().filter(|of| Some(&of.id) != replaced);
         let mut all: Vec<&ConsumerMember> = stay
             .map(|of| if of.id == member.id { member } else { &**of })
             .collect();

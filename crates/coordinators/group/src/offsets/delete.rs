@@ -64,13 +64,13 @@ impl Offsets {
     pub(crate) fn delete_topics(&self, topics: &[DeletedTopic]) -> Vec<GroupRecord> {
         let names: BTreeSet<&Str> = topics.iter().map(|topic| &topic.name).collect();
         let ids: BTreeSet<Uuid> = topics.iter().map(|topic| topic.id).collect();
-        let gone =
+        let is_deleted =
             |name: &Str, id: Uuid| names.contains(name) && (id.is_zero() || ids.contains(&id));
         let committed = self.table.iter();
-        let committed = committed.filter(|(key, offset)| gone(&key.topic, offset.topic_id));
+        let committed = committed.filter(|(key, offset)| is_deleted(&key.topic, offset.topic_id));
         let open = self.open.all();
         let open = open.filter(|(key, offset)| {
-            self.table.get(key).is_none() && gone(&key.topic, offset.topic_id)
+            self.table.get(key).is_none() && is_deleted(&key.topic, offset.topic_id)
         });
         let keys = committed.chain(open).map(|(key, _)| key.clone());
         keys.map(GroupRecord::offset_tombstone).collect()

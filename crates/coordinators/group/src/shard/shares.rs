@@ -91,10 +91,10 @@ impl GroupShard {
     }
 
     /// The share coordinator removes the states of deleted topics itself.
-    pub(crate) fn share_topics_deleted(&self, gone: &[DeletedTopic]) -> Vec<GroupRecord> {
+    pub(crate) fn share_topics_deleted(&self, deleted: &[DeletedTopic]) -> Vec<GroupRecord> {
         let changed = self.shares.values().filter_map(|group| {
             let mut topics = ShareTopics::clone(&group.topics);
-            for topic in gone {
+            for topic in deleted {
                 topics.initializing.remove(&topic.id);
                 topics.initialized.remove(&topic.id);
                 topics.deleting.remove(&topic.id);

@@ -87,7 +87,7 @@ struct Run {
     recorded_generation: i32,
     rebalances: u64,
     refused: u64,
-    led: bool,
+    is_leader: bool,
 }
 
 #[test]
@@ -147,7 +147,7 @@ impl Run {
             recorded_generation: 0,
             rebalances: 0,
             refused: 0,
-            led: true,
+            is_leader: true,
         };
         let seen = run.world.elect(0);
         run.take(seen);
@@ -178,7 +178,7 @@ impl Run {
 
     fn move_away(&mut self) {
         let seen = self.world.resign(0);
-        self.led = false;
+        self.is_leader = false;
         self.take(seen);
         assert!(self.owners.is_empty() && self.commits.is_empty() && self.fetches.is_empty());
         if self.prng.chance(1, 2) {
@@ -190,11 +190,11 @@ impl Run {
     }
 
     fn come_back(&mut self) {
-        if self.led {
+        if self.is_leader {
             return;
         }
         self.recorded_generation = 0;
-        self.led = true;
+        self.is_leader = true;
         let seen = self.world.elect(0);
         self.take(seen);
     }

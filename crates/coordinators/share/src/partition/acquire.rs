@@ -269,14 +269,14 @@ impl Deliveries {
             } else {
                 i64::MAX
             };
-            let ends = last.min(begins.saturating_add(most - 1));
+            let range_end = last.min(begins.saturating_add(most - 1));
             self.extend_to(begins - 1);
             match ready
                 .last_mut()
                 .filter(|(_, end, count)| (*end + 1, *count) == (begins, 0))
             {
-                Some(before) => before.1 = ends,
-                None => ready.push((begins, ends, 0)),
+                Some(before) => before.1 = range_end,
+                None => ready.push((begins, range_end, 0)),
             }
         }
         ready

@@ -22,7 +22,7 @@ use milena_coordinator::Dispatcher;
 pub use api::StateRequest;
 pub use compaction::state_bytes_max;
 pub use record::ShareRecord;
-pub use shard::{Cluster, Prune, ShareConfig, ShareShard, ShareShared, States, TopicGone};
+pub use shard::{Cluster, Prune, ShareConfig, ShareShard, ShareShared, States, TopicsRemoved};
 pub use state::ShareState;
 
 /// The share coordinator of a node, with all partitions of `__share_group_state` that it leads. Its

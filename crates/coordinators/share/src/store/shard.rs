@@ -176,9 +176,9 @@ impl ShareShard {
         snapshots.min().unwrap_or(self.deleted_at)
     }
 
-    fn tombstones(&self, is_gone: impl Fn(&SharePartition) -> bool) -> Option<Write> {
-        let gone = self.states.keys().filter(|of| is_gone(of));
-        let records: Vec<_> = gone.cloned().map(ShareRecord::Deleted).collect();
+    fn tombstones(&self, is_deleted: impl Fn(&SharePartition) -> bool) -> Option<Write> {
+        let deleted = self.states.keys().filter(|of| is_deleted(of));
+        let records: Vec<_> = deleted.cloned().map(ShareRecord::Deleted).collect();
         (!records.is_empty()).then(|| Write::new(records).divisible())
     }
 
@@ -294,9 +294,9 @@ impl Shard for ShareShard {
 
 /// Deletes the share partitions of deleted topics.
 #[derive(Clone, Debug)]
-pub struct TopicGone(pub Arc<BTreeSet<Uuid>>);
+pub struct TopicsRemoved(pub Arc<BTreeSet<Uuid>>);
 
-impl ShardOperation<ShareShard> for TopicGone {
+impl ShardOperation<ShareShard> for TopicsRemoved {
     type Output = Result<(), ErrorCode>;
 
     fn decide(

@@ -13,7 +13,7 @@ use milena_protocol::{
     WriteShareGroupStateRequest, WriteShareGroupStateResponse,
 };
 use milena_share::{
-    Cluster, Prune, ShareConfig, ShareCoordinator, ShareShard, ShareShared, TopicGone,
+    Cluster, Prune, ShareConfig, ShareCoordinator, ShareShard, ShareShared, TopicsRemoved,
 };
 
 any_request! { ShareShard: StateRequest StateResponse {
@@ -100,8 +100,8 @@ impl World {
     pub fn delete_topic(&mut self, notify: bool) -> Vec<Seen> {
         self.topics.0.lock().unwrap().retain(|(id, _)| *id != U);
         if notify {
-            let gone = TopicGone(Arc::new([U].into()));
-            self.coordinator.notify_all(&gone, self.now());
+            let removed = TopicsRemoved(Arc::new([U].into()));
+            self.coordinator.notify_all(&removed, self.now());
         }
         self.carry_out()
     }

@@ -38,7 +38,7 @@ struct Run {
     /// The outcome of each KIP-890 transaction, by transactional id, producer id and marker epoch.
     outcomes: BTreeMap<(Str, i64, i16), bool>,
     responses: usize,
-    ends: usize,
+    ended_count: usize,
 }
 
 impl Run {
@@ -59,7 +59,7 @@ impl Run {
             epochs: BTreeMap::new(),
             outcomes: BTreeMap::new(),
             responses: 0,
-            ends: 0,
+            ended_count: 0,
         }
     }
 
@@ -309,7 +309,7 @@ impl Run {
             let before = *self.outcomes.entry(key).or_insert(committed);
             assert_eq!(before, committed, "two ends of {markers:?}");
         }
-        self.ends += 1;
+        self.ended_count += 1;
     }
 
     fn heal(&mut self) {
@@ -372,7 +372,7 @@ fn encode(response: &TxnResponse, version: i16) {
 
 #[test]
 fn random_scenarios_preserve_the_invariants() {
-    let (mut responses, mut ends) = (0, 0);
+    let (mut responses, mut ended_count) = (0, 0);
     for_each_seed(60, |seed| {
         let mut run = Run::new(seed);
         for _ in 0..400 {
@@ -380,12 +380,12 @@ fn random_scenarios_preserve_the_invariants() {
         }
         run.heal();
         responses += run.responses;
-        ends += run.ends;
+        ended_count += run.ended_count;
     });
-    println!("transactions: 60 seeds, {responses} answers, {ends} ends");
+    println!("transactions: 60 seeds, {responses} answers, {ended_count} ends");
     assert!(
-        responses > 10_000 && ends > 500,
-        "{responses} answers, {ends} ends"
+        responses > 10_000 && ended_count > 500,
+        "{responses} answers, {ended_count} ends"
     );
 }
 

@@ -49,7 +49,7 @@ pub struct World {
     /// Whether the run has failed, so that all clients stop.
     over: AtomicBool,
     /// The offsets that consumers must reach once writing has ended.
-    ends: Mutex<Option<Vec<i64>>>,
+    end_offsets: Mutex<Option<Vec<i64>>>,
 }
 
 impl World {
@@ -224,7 +224,7 @@ pub fn run(
         ops: Mutex::new(Vec::new()),
         writing: AtomicBool::new(true),
         over: AtomicBool::new(false),
-        ends: Mutex::new(None),
+        end_offsets: Mutex::new(None),
     };
     let mut prng = Prng::new(plan.seed);
     thread::scope(|scope| {
@@ -249,7 +249,7 @@ pub fn run(
         for writer in writing {
             writer.join().expect("a writer comes to its end");
         }
-        *world.ends.lock().expect("no thread panics") = Some(readers::stable_ends(world));
+        *world.end_offsets.lock().expect("no thread panics") = Some(readers::stable_end_offsets(world));
         for reader in reading {
             reader.join().expect("a reader comes to its end");
         }

@@ -24,20 +24,20 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
     loop {
         let began = world.now();
         let mut steps = Vec::new();
-        let ends = world.ends.lock().expect("no thread panics").clone();
-        if ends.is_none() && prng.chance(1, 60) {
+        let end_offsets = world.end_offsets.lock().expect("no thread panics").clone();
+        if end_offsets.is_none() && prng.chance(1, 60) {
             let partition = prng.below(PARTITIONS as u64) as u32;
             positions.go_back(partition, &mut prng);
             steps.push(Step::Seek { partition });
         }
         steps.extend(positions.poll(&mut line, world, &all));
         world.note(process, began, Outcome::Ok, steps);
-        if let Some(ends) = ends {
-            if (0..).zip(&ends).all(|(at, end)| positions.at(at) >= *end) {
+        if let Some(end_offsets) = end_offsets {
+            if (0..).zip(&end_offsets).all(|(at, end)| positions.at(at) >= *end) {
                 return;
             }
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + IN_TIME);
-            assert!(Instant::now() < deadline, "{positions:?} of {ends:?}");
+            assert!(Instant::now() < deadline, "{positions:?} of {end_offsets:?}");
         }
         if world.is_over() {
             return;
@@ -46,7 +46,7 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
 }
 
 /// Returns the end offsets of all partitions once every transaction has completed.
-pub fn stable_ends(world: &World) -> Vec<i64> {
+pub fn stable_end_offsets(world: &World) -> Vec<i64> {
     let mut line = Line::new(world);
     let mut end = |partition: u32, isolation_level| {
         let request = ListOffsetsRequest {

@@ -292,8 +292,8 @@ impl Client {
         };
         let responses = self.responses(&request, 2);
         let partitions = responses.filter_map(|mut response| response.topics.pop()?.partitions.pop());
-        let led = partitions.filter(|p| p.error_code == 0 && p.leader_id > 0);
-        let latest = led.max_by_key(|p| p.leader_epoch);
+        let with_leader = partitions.filter(|p| p.error_code == 0 && p.leader_id > 0);
+        let latest = with_leader.max_by_key(|p| p.leader_epoch);
         latest.map(|partition| partition.leader_id)
     }
 

@@ -128,20 +128,20 @@ fn a_killed_node_is_replaced_before_its_session_ends() {
     let active = until("an active controller", || client.active_controller());
     let (other, third) = (active % 3 + 1, (active + 1) % 3 + 1);
     client.create_topic("led", &[&[other, third], &[active, third]], 1);
-    let led_by = |partition, id| {
-        let led = || client.leader("led", partition).filter(|l| l.0 == id);
-        until("another leader", led);
+    let wait_for_leader = |partition, id| {
+        let has_leader = || client.leader("led", partition).filter(|l| l.0 == id);
+        until("another leader", has_leader);
     };
     assert_eq!(write(&client, "led", 0, 10, -1), 0);
     cluster.kill(other);
-    led_by(0, third);
+    wait_for_leader(0, third);
     assert_eq!(write(&client, "led", 10, 10, -1), 0);
-    led_by(1, active);
+    wait_for_leader(1, active);
     cluster.restart(other);
     until("in sync again", || client.all_in_sync("led"));
     // Kill the active controller's node, which also leads a partition.
     cluster.kill(active);
-    led_by(1, third);
+    wait_for_leader(1, third);
     assert_eq!(write(&client, "led", 20, 10, -1), 0);
     println!("a leader and an active controller replaced within sessions of an hour");
 }

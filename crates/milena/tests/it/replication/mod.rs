@@ -26,13 +26,13 @@ const PARTITIONS: i32 = 3;
 /// One writer per partition, and their progress.
 struct Workload {
     acked: Vec<Arc<AtomicI64>>,
-    ends: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
     threads: Vec<thread::JoinHandle<u32>>,
 }
 
 impl Workload {
     fn start(client: &Client, topic: &'static str, pause: Duration) -> Workload {
-        let ends = Arc::new(AtomicBool::new(false));
+        let is_stopped = Arc::new(AtomicBool::new(false));
         let count = |_| Arc::new(AtomicI64::new(0));
         let acked: Vec<_> = (0..PARTITIONS).map(count).collect();
         let writers = (0..PARTITIONS).zip(&acked).map(|(partition, acked)| {
@@ -41,7 +41,7 @@ impl Workload {
                 topic,
                 partition,
                 acked: acked.clone(),
-                ends: ends.clone(),
+                is_stopped: is_stopped.clone(),
                 pause,
             };
             thread::spawn(|| writer.run())
@@ -49,7 +49,7 @@ impl Workload {
         let threads = writers.collect();
         Workload {
             acked,
-            ends,
+            is_stopped,
             threads,
         }
     }
@@ -61,7 +61,7 @@ impl Workload {
 
     /// Stops the writers and returns the number of retried batches. `counts` keeps the acknowledged totals.
     fn end(&mut self) -> u32 {
-        self.ends.store(true, Ordering::Release);
+        self.is_stopped.store(true, Ordering::Release);
         let ended = self.threads.drain(..).map(|thread| thread.join());
         ended.map(|resent| resent.expect("it wrote on")).sum()
     }

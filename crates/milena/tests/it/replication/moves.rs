@@ -80,20 +80,20 @@ impl Reader {
 
     /// Waits until it has read and committed all these records, and checks that none is missing.
     pub fn reads_all(&self, client: &Client, acked: &[i64], time_limit: Duration) {
-        let ends: BTreeMap<i32, i64> = (0..).zip(acked.iter().copied()).collect();
+        let end_offsets: BTreeMap<i32, i64> = (0..).zip(acked.iter().copied()).collect();
         let deadline = Instant::now() + time_limit;
         loop {
             let (_, at) = coordinator(client, self.group);
             let committed = committed(&at, self.group);
-            if committed == Some((0, ends.clone())) {
+            if committed == Some((0, end_offsets.clone())) {
                 break;
             }
             let late = Instant::now() > deadline;
-            assert!(!late, "of {ends:?} are committed {committed:?}");
+            assert!(!late, "of {end_offsets:?} are committed {committed:?}");
             thread::sleep(Duration::from_millis(100));
         }
         let read = self.read.lock().unwrap();
-        for (partition, acked) in ends {
+        for (partition, acked) in end_offsets {
             let mut numbers = read.get(&partition).cloned().unwrap_or_default();
             numbers.sort_unstable();
             numbers.dedup();

@@ -25,7 +25,7 @@ pub struct Writer {
     pub topic: &'static str,
     pub partition: i32,
     pub acked: Arc<AtomicI64>,
-    pub ends: Arc<AtomicBool>,
+    pub is_stopped: Arc<AtomicBool>,
     /// The pause after each batch.
     pub pause: Duration,
 }
@@ -36,7 +36,7 @@ impl Writer {
         let id = self.client.producer_id();
         let (mut next, mut resent) = (0, 0);
         let mut wire = None;
-        while !self.ends.load(Ordering::Acquire) {
+        while !self.is_stopped.load(Ordering::Acquire) {
             let records = batch((id.producer_id, id.producer_epoch), next, RECORDS_PER_BATCH);
             let request = produce(self.topic, self.partition, &records, -1);
             let deadline = Instant::now() + Duration::from_secs(60);

@@ -31,7 +31,7 @@ struct State {
     is_in_flight: bool,
     due: Instant,
     /// The last known expiry time of the tickets.
-    ends: Instant,
+    expires_at: Instant,
     has_failed: bool,
 }
 
@@ -61,7 +61,7 @@ impl TicketRenewer {
 
     /// Reads the remaining lifetime of the tickets, and renews them if that is due.
     fn keep(&self, now: Instant) {
-        let known = self.state().ends.since(now);
+        let known = self.state().expires_at.since(now);
         let mut lasts = self.kerberos.tickets(&self.own, false);
         let is_time = known > Duration::ZERO;
         if is_time
@@ -82,7 +82,7 @@ impl TicketRenewer {
         state.is_in_flight = false;
         match lasts {
             Ok(lasts) => {
-                state.ends = now + lasts;
+                state.expires_at = now + lasts;
                 state.due = now + lasts.mul_f64(self.factor).max(Duration::from_secs(1));
                 state.has_failed = false;
             }

@@ -155,15 +155,15 @@ fn change(
         let new = acl(prng);
         acls.insert(new.id, new);
     }
-    let gone = acls.keys().nth(prng.below(4) as usize).copied();
-    gone.map(|id| acls.remove(&id));
+    let removed = acls.keys().nth(prng.below(4) as usize).copied();
+    removed.map(|id| acls.remove(&id));
     if let Some(mut entry) = acls.first_entry() {
         let id = *entry.key();
         *entry.get_mut() = AccessControlEntryRecord { id, ..acl(prng) };
     }
     let known: Vec<Uuid> = image.keys().copied().collect();
-    for gone in known.iter().filter(|id| !acls.contains_key(id)) {
-        image.remove(gone);
+    for removed in known.iter().filter(|id| !acls.contains_key(id)) {
+        image.remove(removed);
     }
     for (id, acl) in acls {
         if image.get(id).is_none_or(|old| **old != *acl) {

@@ -215,19 +215,19 @@ fn check_topic(
 /// Removes the configs that remain stored for deleted topics.
 fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
     let all = image.configs.get(&ConfigResource::default_broker());
-    let is_gone = |stored: &&Str| match OwnKey::parse_stored(stored) {
+    let is_deleted = |stored: &&Str| match OwnKey::parse_stored(stored) {
         Some((key, id)) if key.owner == Owner::Topic => {
             let id = id.parse::<Uuid>().ok();
             id.is_none_or(|id| image.topics.get(id).is_none())
         }
         _ => false,
     };
-    let gone = all.keys().filter(is_gone).map(|stored| AlterableConfig {
+    let deletions = all.keys().filter(is_deleted).map(|stored| AlterableConfig {
         name: stored.clone(),
         config_operation: AlterOp::Delete as i8,
         value: None,
     });
-    gone.collect()
+    deletions.collect()
 }
 
 /// Copies the result of the cluster-wide resource to the groups and topics.

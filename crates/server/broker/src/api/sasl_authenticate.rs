@@ -78,7 +78,7 @@ pub(super) fn refuse_late<M: Message>(
 ) -> Reply {
     let mut reply = caller.respond(body);
     if let Reply::Now(frame) = &mut reply {
-        frame.ends = true;
+        frame.closes_connection = true;
     }
     delay_reply(broker, caller, reply, out)
 }

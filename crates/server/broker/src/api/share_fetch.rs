@@ -234,7 +234,7 @@ impl Fetch {
         }
         let owner = shares.clone();
         let respond = Box::new(move |found, now, out: &mut Outbox| {
-            owner.take_back_if_gone(&member, connection, &found, now, out);
+            owner.release_if_disconnected(&member, connection, &found, now, out);
             respond.send(found, now, out);
         });
         shares.fetch(&group, &partitions, parameters, respond, now, out);

@@ -48,7 +48,7 @@ pub(crate) struct GroupStates {
     gathers: BTreeMap<u64, Gather>,
     tags: Tags,
     /// Pending end offset lookups: the gather, the partition and its state summary.
-    ends: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
+    end_offset_lookups: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
 }
 
 impl GroupStates {
@@ -58,7 +58,7 @@ impl GroupStates {
             initialize_for,
             gathers: BTreeMap::new(),
             tags: Tags::of(owner),
-            ends: BTreeMap::new(),
+            end_offset_lookups: BTreeMap::new(),
         }
     }
 
@@ -197,16 +197,16 @@ impl GroupStates {
             ..Default::default()
         };
         let (tag, to) = (self.tags.take(), PeerAddress::Broker(leader));
-        self.ends.insert(tag, lookup);
+        self.end_offset_lookups.insert(tag, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;
-        let (lane, requester) = (Lane::ShareState, Requester::SHARE_ENDS);
+        let (lane, requester) = (Lane::ShareState, Requester::SHARE_END_OFFSETS);
         out.call(PeerCall::new(to, lane, request, deadline, requester, tag));
         None
     }
 
     /// Handles the result of an end offset lookup on another broker.
     pub(crate) fn on_end_offset(&mut self, response: PeerResponse) -> Option<(i32, StateTaskResults)> {
-        let (gather, partition, summary) = self.ends.remove(&response.tag)?;
+        let (gather, partition, summary) = self.end_offset_lookups.remove(&response.tag)?;
         let response = response.decode::<ListOffsetsRequest>().ok();
         let found = response.and_then(|response| {
             let topic = response.topics.into_iter().next()?;

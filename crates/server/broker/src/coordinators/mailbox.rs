@@ -58,7 +58,7 @@ pub trait Duties: Sized {
     }
 
     /// Called when this broker gains or loses the leadership of a partition.
-    fn led(&mut self, _shard: i32, _dispatcher: &DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
+    fn on_leadership_change(&mut self, _shard: i32, _dispatcher: &DispatcherOf<Self::Kind>, _out: &mut Outbox) {}
 
     /// Called after each event.
     fn stepped(&mut self, _dispatcher: &mut DispatcherOf<Self::Kind>, _now: Now, _out: &mut Outbox) {}
@@ -172,11 +172,11 @@ impl<D: Duties> Coordinator<D> {
                 self.dispatcher.step(Event::Elected { shard, epoch }, now);
                 // A shard that stays loaded has ignored the high watermark since the partition's epoch changed.
                 self.update_high_watermark(shard, now);
-                self.duties.led(shard, &self.dispatcher, out);
+                self.duties.on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::Resigned { shard, epoch } => {
                 self.dispatcher.step(Event::Resigned { shard, epoch }, now);
-                self.duties.led(shard, &self.dispatcher, out);
+                self.duties.on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Appended {

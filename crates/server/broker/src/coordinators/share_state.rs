@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, ErrorCode, Instant, Now, Prng, Uuid};
 use milena_coordinator::{Effect, Response, partition_for};
 use milena_records::Codec;
-use milena_share::{Cluster, Prune, ShareConfig, ShareCoordinator, ShareShared, TopicGone};
+use milena_share::{Cluster, Prune, ShareConfig, ShareCoordinator, ShareShared, TopicsRemoved};
 use tracing::debug;
 
 use crate::broker::Broker;
@@ -191,8 +191,8 @@ impl Duties for ShareStateDuties {
                 self.on_call_response(response.tag, StateResponse::There(response), now, out);
             }
             ShareStateEvent::TopicsDeleted(ids) => {
-                let gone = TopicGone(Arc::new(ids.into_iter().collect()));
-                dispatcher.notify_all(&gone, now);
+                let deleted = TopicsRemoved(Arc::new(ids.into_iter().collect()));
+                dispatcher.notify_all(&deleted, now);
             }
         }
     }

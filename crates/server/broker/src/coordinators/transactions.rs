@@ -307,7 +307,7 @@ impl Duties for TxnDuties {
         }
     }
 
-    fn led(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
+    fn on_leadership_change(&mut self, shard: i32, dispatcher: &TxnDispatcher, out: &mut Outbox) {
         match dispatcher.epoch(shard) {
             Some(_) => _ = self.are_ids_at_hand(out),
             None => self.tasks.retain(|_, task| task.markers.shard != shard),

@@ -8,7 +8,7 @@ pub struct ShownCertificate {
     pub listener: String,
     pub subject: String,
     /// The last second of validity, in seconds since the Unix epoch.
-    pub ends: i64,
+    pub expires_at: i64,
 }
 
 #[derive(Debug, Default)]

@@ -114,7 +114,7 @@ pub(crate) struct Topic {
 struct Shared {
     here: Mutex<BTreeMap<Arc<str>, Weak<Topic>>>,
     /// The totals of topics that are no longer hosted here.
-    gone: Traffic,
+    removed: Traffic,
 }
 
 impl Topic {
@@ -130,12 +130,12 @@ impl Topic {
 impl Drop for Topic {
     fn drop(&mut self) {
         for field in FIELDS {
-            field(&self.shared.gone).add(self.sum(field));
+            field(&self.shared.removed).add(self.sum(field));
         }
         let mut here = self.shared.here.lock().expect("no panic while held");
         // A new topic may have reused the name.
-        let is_gone = |topic: &Weak<Topic>| topic.strong_count() == 0;
-        if here.get(&self.name).is_some_and(is_gone) {
+        let is_dropped = |topic: &Weak<Topic>| topic.strong_count() == 0;
+        if here.get(&self.name).is_some_and(is_dropped) {
             here.remove(&self.name);
         }
     }
@@ -198,7 +198,7 @@ impl TopicCounts {
     /// The sum over these topics and those that are no longer hosted here.
     pub(crate) fn total(&self, field: Field, topics: &[Arc<Topic>]) -> u64 {
         let here: u64 = topics.iter().map(|topic| topic.sum(field)).sum();
-        field(&self.shown).raise(here + field(&self.shared.gone).get())
+        field(&self.shown).raise(here + field(&self.shared.removed).get())
     }
 }
 

@@ -115,7 +115,7 @@ impl Requester {
         ShareStateEvent::Response(response).into()
     });
     /// The group coordinator, for the end offsets of partitions that share groups read.
-    pub const SHARE_ENDS: Requester = Requester::new("ShareEnds", |response| {
+    pub const SHARE_END_OFFSETS: Requester = Requester::new("ShareEnds", |response| {
         GroupsEvent::EndOffsetResult(response).into()
     });
     pub const SURVEY: Requester = Requester::new("Survey", |response| SurveyEvent::Response(response).into());

@@ -40,7 +40,7 @@ pub enum LifecycleState {
     Fenced,
     Running,
     Leaving,
-    Gone,
+    Stopped,
 }
 
 /// The broker's registration data and timeouts.
@@ -229,7 +229,7 @@ impl Lifecycle {
 
     fn on_registered(&mut self, response: &BrokerRegistrationResponse, now: Now, out: &mut Outbox) {
         self.in_flight = false;
-        if self.state == LifecycleState::Gone {
+        if self.state == LifecycleState::Stopped {
             return;
         }
         if response.error_code != 0 {
@@ -279,7 +279,7 @@ impl Lifecycle {
         out: &mut Outbox,
     ) {
         self.in_flight = false;
-        if self.epoch < 0 || self.state == LifecycleState::Gone {
+        if self.epoch < 0 || self.state == LifecycleState::Stopped {
             return;
         }
         if response.error_code != 0 {
@@ -295,7 +295,7 @@ impl Lifecycle {
             self.dir_report_deadline = Instant::NEVER;
         }
         if self.stopping && response.should_shut_down {
-            self.state = LifecycleState::Gone;
+            self.state = LifecycleState::Stopped;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
             out.post(Action::Left);
             return;
@@ -336,7 +336,7 @@ impl Lifecycle {
         (self.register_until, self.serve_until) = (Instant::NEVER, Instant::NEVER);
         self.state = LifecycleState::Leaving;
         if self.epoch < 0 {
-            self.state = LifecycleState::Gone;
+            self.state = LifecycleState::Stopped;
             return out.post(Action::Left);
         }
         self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
@@ -475,7 +475,7 @@ impl Mailbox for Lifecycle {
         }
         if self.leave_until <= now.mono {
             warn!("no controller responds: the node stops while it may still lead partitions");
-            self.state = LifecycleState::Gone;
+            self.state = LifecycleState::Stopped;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
             out.post(Action::Left);
         }
@@ -678,7 +678,7 @@ mod tests {
         assert!(matches!(out.actions[..], [Action::Left]));
         // A late response changes nothing.
         life.step(refused(ErrorCode::None), now, &mut out);
-        assert_eq!(life.state(), LifecycleState::Gone);
+        assert_eq!(life.state(), LifecycleState::Stopped);
         assert_eq!(out.actions.len(), 1);
     }
 }

@@ -271,9 +271,9 @@ impl PendingQuery {
 
     fn on_start_offsets(&mut self, response: PeerResponse) -> Result<(), CallError> {
         let starts = self.offsets(response)?;
-        let ends = std::mem::take(&mut self.end_offsets);
+        let end_offsets = std::mem::take(&mut self.end_offsets);
         for queried in &self.query.partitions {
-            if let Some((start, end)) = starts.get(&queried.id).zip(ends.get(&queried.id)) {
+            if let Some((start, end)) = starts.get(&queried.id).zip(end_offsets.get(&queried.id)) {
                 let start = if planted(Plant::EmptiedLogLoses) {
                     0
                 } else {
@@ -530,8 +530,8 @@ mod tests {
             end: 7,
         }];
         log_ends.start(query(&logs), now, &mut out);
-        let ends = respond(&sent(&mut out), &offsets(&logs, |log| log.end), 9);
-        assert_eq!(log_ends.on_response(ends, now, &mut out).unwrap(), None);
+        let end_offsets = respond(&sent(&mut out), &offsets(&logs, |log| log.end), 9);
+        assert_eq!(log_ends.on_response(end_offsets, now, &mut out).unwrap(), None);
         let call = sent(&mut out);
         let timeout = || call.end(Err(CallError::TimedOut));
         let result = log_ends.on_response(timeout(), now, &mut out).unwrap();

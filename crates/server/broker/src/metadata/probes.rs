@@ -37,7 +37,7 @@ struct Watched {
 pub(crate) struct Probed {
     pub broker: i32,
     /// Whether the connection was refused.
-    pub gone: bool,
+    pub is_refused: bool,
     /// When its connection was lost, if it was reachable before.
     pub lost_at: Option<Instant>,
 }
@@ -124,7 +124,7 @@ impl Probes {
         let watched = self.0.entry(broker).or_default();
         watched.probed = false;
         let lost_at = watched.lost_at.filter(|_| watched.reached);
-        let gone = matches!(response.result, Err(CallError::Refused));
+        let expected = matches!(response.result, Err(CallError::Refused));
         match response.result {
             Ok(_) => (watched.reached, watched.lost_at) = (true, None),
             // The previous probe's connection died with the process. A new connection is more conclusive.
@@ -135,7 +135,7 @@ impl Probes {
         }
         Some(Probed {
             broker,
-            gone,
+            is_refused: expected,
             lost_at,
         })
     }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reachable_broker_is_gone_if_it_refuses_connections_after_disconnecting() {
+    fn a_reachable_broker_is_dead_if_it_refuses_connections_after_disconnecting() {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
         beat(&mut probes, 7, at(1), &mut out);
@@ -199,25 +199,25 @@ mod tests {
         let refused = third.end(Err(CallError::Refused));
         let probed = probes.on_response(&refused, at(8), &mut out).unwrap();
         let lost_at = Some(at(6).mono);
-        let gone = Probed {
+        let expected = Probed {
             broker: 3,
-            gone: true,
+            is_refused: true,
             lost_at,
         };
-        assert_eq!(probed, gone);
+        assert_eq!(probed, expected);
         let mut other = refused;
         other.tag = 7;
         assert!(probes.on_response(&other, at(9), &mut out).is_none());
     }
 
     #[test]
-    fn a_live_or_never_reached_broker_is_not_reported_gone() {
+    fn a_live_or_never_reached_broker_is_not_reported_dead() {
         let (mut probes, mut out) = (Probes::default(), Outbox::default());
         let at = |ms| Now::from_millis(ms, 0);
         beat(&mut probes, 7, at(1), &mut out);
         let refused = sent(&mut out).end(Err(CallError::Refused));
         let probed = probes.on_response(&refused, at(2), &mut out).unwrap();
-        assert_eq!((probed.gone, probed.lost_at), (true, None));
+        assert_eq!((probed.is_refused, probed.lost_at), (true, None));
         probes.hung_up(ConnectionId(7), at(3), &mut out);
         let refused = sent(&mut out).end(Err(CallError::Refused));
         let probed = probes.on_response(&refused, at(4), &mut out).unwrap();

@@ -387,8 +387,8 @@ impl Publisher {
     /// Whether this broker was and still is the leader, but another broker may have led in between. A snapshot records
     /// only the last leader.
     fn missed_a_leader(&self, change: &PartitionDelta<'_>) -> bool {
-        let led = |p: &&Arc<Assigned>| p.leader == self.me().0;
-        match (change.old.filter(led), change.new.filter(led)) {
+        let is_leader = |p: &&Arc<Assigned>| p.leader == self.me().0;
+        match (change.old.filter(is_leader), change.new.filter(is_leader)) {
             (Some(old), Some(new)) => new.leader_epoch > old.leader_epoch + 1,
             _ => false,
         }

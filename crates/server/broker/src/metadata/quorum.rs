@@ -593,9 +593,9 @@ impl Quorum {
     /// Handles the result of a probe.
     fn probed(&mut self, probed: &Probed, now: Now) {
         let (broker, lost_at) = (probed.broker, probed.lost_at);
-        if probed.gone
+        if probed.is_refused
             && self.active.is_some()
-            && self.controller.presume_gone(broker, lost_at, now)
+            && self.controller.presume_exited(broker, lost_at, now)
         {
             info!(
                 broker,
@@ -613,7 +613,7 @@ impl Quorum {
     ) -> Option<PeerResponse> {
         match self.log_ends.on_response(response, now, out) {
             Err(other) => return Some(other),
-            Ok(Some((query, ends))) => self.controller.on_log_ends(&query, &ends, now),
+            Ok(Some((query, log_ends))) => self.controller.on_log_ends(&query, &log_ends, now),
             Ok(None) => {}
         }
         None

@@ -2,12 +2,12 @@
 
 use milena_metrics::{Family, Label, Sink};
 
-use super::replicas::{Led, Replica};
+use super::replicas::{LeaderState, Replica};
 
 type Value = fn(&Replica) -> f64;
 
-fn led(replica: &Replica, value: fn(&Led) -> usize) -> f64 {
-    replica.leads.as_ref().map_or(0.0, |led| value(led) as f64)
+fn leader_value(replica: &Replica, value: fn(&LeaderState) -> usize) -> f64 {
+    replica.leads.as_ref().map_or(0.0, |leader| value(leader) as f64)
 }
 
 /// As in Kafka, leader-only values are 0 on followers.
@@ -18,7 +18,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
             "kafka.cluster:type=Partition,name=UnderReplicated",
             "1 at the leader of a partition with replicas that are not in sync.",
         ),
-        |replica| led(replica, |led| led.is_under_replicated.into()),
+        |replica| leader_value(replica, |leader| leader.is_under_replicated.into()),
     ),
     (
         Family::gauge(
@@ -26,7 +26,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
             "kafka.cluster:type=Partition,name=InSyncReplicasCount",
             "In-sync replicas of a partition, reported by its leader.",
         ),
-        |replica| led(replica, |led| led.in_sync),
+        |replica| leader_value(replica, |leader| leader.in_sync),
     ),
     (
         Family::gauge(
@@ -34,7 +34,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
             "kafka.cluster:type=Partition,name=UnderMinIsr",
             "1 at the leader of a partition with fewer replicas in sync than min.insync.replicas.",
         ),
-        |replica| led(replica, |led| led.is_under_min().into()),
+        |replica| leader_value(replica, |leader| leader.is_under_min().into()),
     ),
     (
         Family::gauge(
@@ -42,7 +42,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
             "kafka.cluster:type=Partition,name=AtMinIsr",
             "1 at the leader of a partition with exactly min.insync.replicas in sync.",
         ),
-        |replica| led(replica, |led| led.is_at_min().into()),
+        |replica| leader_value(replica, |leader| leader.is_at_min().into()),
     ),
     (
         Family::gauge(
@@ -50,7 +50,7 @@ static FAMILIES: [(Family<'static>, Value); 11] = [
             "kafka.cluster:type=Partition,name=ReplicasCount",
             "Replicas of a partition, reported by its leader.",
         ),
-        |replica| led(replica, |led| led.replicas),
+        |replica| leader_value(replica, |leader| leader.replicas),
     ),
     (
         Family::gauge(

@@ -3,7 +3,7 @@
 use milena_log::Log;
 use milena_metrics::{Family, Sink};
 
-use super::replicas::{Led, Replica};
+use super::replicas::{LeaderState, Replica};
 use crate::broker::Broker;
 
 macro_rules! gauge {
@@ -33,10 +33,10 @@ static PRODUCERS: Family<'static> = gauge!(
     "Producer ids tracked by the replicas on this broker."
 );
 
-type Holds = fn(&Led) -> bool;
+type Holds = fn(&LeaderState) -> bool;
 
 /// Counts of the locally led partitions that satisfy each condition.
-static LED: [(Family<'static>, Holds); 5] = [
+static LEADER_GAUGES: [(Family<'static>, Holds); 5] = [
     (
         gauge!(
             "leadercount",
@@ -51,7 +51,7 @@ static LED: [(Family<'static>, Holds); 5] = [
             "UnderReplicatedPartitions",
             "Partitions that this broker leads, with replicas that are not in sync."
         ),
-        |led| led.is_under_replicated,
+        |leader| leader.is_under_replicated,
     ),
     (
         gauge!(
@@ -59,7 +59,7 @@ static LED: [(Family<'static>, Holds); 5] = [
             "UnderMinIsrPartitionCount",
             "Partitions that this broker leads, with fewer replicas in sync than min.insync.replicas."
         ),
-        Led::is_under_min,
+        LeaderState::is_under_min,
     ),
     (
         gauge!(
@@ -67,7 +67,7 @@ static LED: [(Family<'static>, Holds); 5] = [
             "AtMinIsrPartitionCount",
             "Partitions that this broker leads, with exactly min.insync.replicas in sync."
         ),
-        Led::is_at_min,
+        LeaderState::is_at_min,
     ),
     (
         gauge!(
@@ -75,7 +75,7 @@ static LED: [(Family<'static>, Holds); 5] = [
             "ReassigningPartitions",
             "Partitions that this broker leads and that are being reassigned."
         ),
-        |led| led.is_reassigning,
+        |leader| leader.is_reassigning,
     ),
 ];
 
@@ -103,9 +103,9 @@ pub(super) fn collect(broker: &Broker, replicas: &[Replica], sink: &mut dyn Sink
     let offline = offline.filter(|dir| dirs.get(*dir).is_offline()).count();
     sink.one(&PARTITION_COUNT, (replicas.len() + unopened.len()) as f64);
     sink.one(&OFFLINE, offline as f64);
-    for (family, holds) in &LED {
-        let led = replicas.iter().filter_map(|replica| replica.leads.as_ref());
-        sink.one(family, led.filter(|led| holds(led)).count() as f64);
+    for (family, holds) in &LEADER_GAUGES {
+        let leader = replicas.iter().filter_map(|replica| replica.leads.as_ref());
+        sink.one(family, leader.filter(|leader| holds(leader)).count() as f64);
     }
     if sink.family(&PRODUCERS) {
         // A log on an unresponsive device may stay locked for a long time.

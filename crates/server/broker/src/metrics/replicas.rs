@@ -11,11 +11,11 @@ use crate::partitions::hosted::Hosted;
 pub(super) struct Replica {
     pub hosted: Arc<Hosted>,
     /// Set if this replica is the leader.
-    pub leads: Option<Led>,
+    pub leads: Option<LeaderState>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Led {
+pub(super) struct LeaderState {
     pub in_sync: usize,
     /// Excludes replicas that a reassignment is adding.
     pub replicas: usize,
@@ -25,11 +25,11 @@ pub(super) struct Led {
     pub in_sync_min: usize,
 }
 
-impl Led {
-    fn of(assigned: &Assigned, in_sync_min: i32) -> Led {
+impl LeaderState {
+    fn of(assigned: &Assigned, in_sync_min: i32) -> LeaderState {
         let stays = |id: &&i32| !assigned.adding_replicas.contains(id);
         let missing = |id: &i32| !assigned.isr.contains(id);
-        Led {
+        LeaderState {
             in_sync: assigned.isr.len(),
             replicas: assigned.replicas.iter().filter(stays).count(),
             is_under_replicated: assigned.replicas.iter().filter(stays).any(missing),
@@ -54,9 +54,9 @@ pub(super) fn look(broker: &Broker) -> Vec<Replica> {
     let all = broker.partitions.all_open().into_iter();
     all.map(|(id, hosted)| {
         let assigned = image.topics.partition(id.topic_id, id.partition);
-        let led = assigned.filter(|assigned| assigned.leader == me);
+        let as_leader = assigned.filter(|assigned| assigned.leader == me);
         Replica {
-            leads: led.map(|assigned| Led::of(assigned, hosted.rules().in_sync_min)),
+            leads: as_leader.map(|assigned| LeaderState::of(assigned, hosted.rules().in_sync_min)),
             hosted,
         }
     })

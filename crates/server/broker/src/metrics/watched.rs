@@ -30,7 +30,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
                 ("listener", Label::Text(&shown.listener)),
                 ("subject", Label::Text(&shown.subject)),
             ];
-            sink.series(&labels, shown.ends as f64);
+            sink.series(&labels, shown.expires_at as f64);
         }
     }
     if sink.family(&DAYS_LEFT) {

@@ -24,7 +24,7 @@ pub struct Hosted {
     /// The number of committed records that this follower lacks, as of the last fetch response.
     lag: AtomicI64,
     /// Whether the partition is no longer hosted here.
-    is_gone: AtomicBool,
+    is_removed: AtomicBool,
     pub(crate) traffic: OfPartition,
 }
 
@@ -43,7 +43,7 @@ impl Hosted {
             future: ArcSwapOption::empty(),
             cleaned_to: AtomicI64::new(cleaned_to.unwrap_or(Offset::NONE).0),
             lag: AtomicI64::new(0),
-            is_gone: AtomicBool::new(false),
+            is_removed: AtomicBool::new(false),
             traffic,
         }
     }
@@ -65,11 +65,11 @@ impl Hosted {
     /// Whether this directory holds the partition or its future replica.
     pub(crate) fn lies_in(&self, dir: usize) -> bool {
         let is_copied_there = || self.future().is_some_and(|future| future.dir == dir);
-        !self.is_gone.load(Ordering::Acquire) && (self.dir() == dir || is_copied_there())
+        !self.is_removed.load(Ordering::Acquire) && (self.dir() == dir || is_copied_there())
     }
 
-    pub(super) fn set_gone(&self) {
-        self.is_gone.store(true, Ordering::Release);
+    pub(super) fn set_removed(&self) {
+        self.is_removed.store(true, Ordering::Release);
     }
 
     /// The offset below which the log is clean.

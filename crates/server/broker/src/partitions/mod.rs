@@ -142,7 +142,7 @@ impl Partitions {
         let mut all = self.hosted.write().expect("no panic while held");
         let hosted = all.remove(&id)?;
         self.lookup_mut(id).remove(&id);
-        hosted.set_gone();
+        hosted.set_removed();
         Some(hosted)
     }
 

@@ -145,13 +145,13 @@ impl InSync {
             return;
         }
         let broker = &self.broker;
-        let led_still = |id: &TopicIdPartition, proposal: &IsrProposal| {
+        let is_still_leader = |id: &TopicIdPartition, proposal: &IsrProposal| {
             let hosted = broker.partitions.hosted(*id);
             let role = hosted.and_then(|h| h.partition.leader_view().ok());
             role.is_some_and(|role| role.leader_epoch == proposal.leader_epoch)
         };
         let mut proposals = std::mem::take(&mut self.waiting);
-        proposals.retain(|id, proposal| led_still(id, proposal));
+        proposals.retain(|id, proposal| is_still_leader(id, proposal));
         if proposals.is_empty() {
             return;
         }

@@ -49,12 +49,12 @@ impl Shares {
         out: &mut Outbox,
     ) {
         let hosted = self.waiting.partitions.find(id);
-        let led = hosted.and_then(|hosted| {
+        let leadership = hosted.and_then(|hosted| {
             let epoch = hosted.partition.leader_view()?.leader_epoch;
             Ok((hosted, epoch))
         });
-        let (hosted, epoch) = match led {
-            Ok(led) => led,
+        let (hosted, epoch) = match leadership {
+            Ok(leadership) => leadership,
             Err(code) => return callback(Err(code), out),
         };
         let of = SharePartition::new(group, id.topic_id, id.partition);

@@ -28,10 +28,10 @@ impl Scanned {
     /// The part of the slice that contains these batches.
     pub fn cut(&self, slice: &FileSlice, (first, last): (usize, usize)) -> FileSlice {
         let begins = self.positions[first];
-        let ends = self.positions[last] + self.batches[last].bytes;
+        let end = self.positions[last] + self.batches[last].bytes;
         let mut cut = slice.clone();
         cut.position += u64::from(begins);
-        cut.length = ends - begins;
+        cut.length = end - begins;
         cut
     }
 }

@@ -69,8 +69,8 @@ struct Inner {
     /// Fires on appends and role changes.
     watch: Option<WaiterId>,
     /// The group has no members on this broker, so the share partition ends once its state is stored.
-    ends: bool,
-    /// A member has arrived since `ends` was set, so the stored state is loaded again instead.
+    is_closing: bool,
+    /// A member has arrived since `is_closing` was set, so the stored state is loaded again instead.
     reloads: bool,
     /// No warning is logged before this time.
     quiet_until: Instant,
@@ -206,7 +206,7 @@ impl ShareLeader {
                 letters: 0,
                 timer: None,
                 watch: None,
-                ends: false,
+                is_closing: false,
                 reloads: false,
                 quiet_until: Instant::ZERO,
             }),
@@ -303,11 +303,11 @@ impl ShareLeader {
         let mut inner = self.inner();
         match &inner.phase {
             Phase::Over(_) => false,
-            Phase::Leads(deliveries) if inner.ends && !deliveries.is_saved() => {
+            Phase::Leads(deliveries) if inner.is_closing && !deliveries.is_saved() => {
                 inner.reloads = true;
                 true
             }
-            Phase::Loading | Phase::Leads(_) => !inner.ends,
+            Phase::Loading | Phase::Leads(_) => !inner.is_closing,
         }
     }
 
@@ -482,7 +482,7 @@ impl ShareLeader {
     /// Ends the share partition once its state is stored, because no member is fetching any more.
     pub fn end_when_saved(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
-        (inner.ends, inner.reloads) = (true, false);
+        (inner.is_closing, inner.reloads) = (true, false);
         drop(inner);
         self.settle(now, out);
     }
@@ -505,13 +505,13 @@ impl ShareLeader {
         let due = deliveries.deadline();
         if inner.reloads && is_saved {
             // The group's offsets may have been reset while it had no members. The load finds `letters` again.
-            (inner.phase, inner.ends, inner.reloads) = (Phase::Loading, false, false);
+            (inner.phase, inner.is_closing, inner.reloads) = (Phase::Loading, false, false);
             drop(inner);
             return self.read_state(now, out);
         }
         inner.letters += letters.len();
         self.warn_if_paused(&mut inner, &rules, now);
-        if inner.ends && is_saved && inner.letters == 0 {
+        if inner.is_closing && is_saved && inner.letters == 0 {
             drop(inner);
             return self.end(ErrorCode::NotLeaderOrFollower, now, out);
         }
@@ -562,7 +562,7 @@ impl ShareLeader {
     /// expires, so the lease is half a session. A partition without followers has no successor.
     pub fn is_confirmed(&self, now: Now) -> bool {
         // Acquisitions are not stored, so they would be lost when the state is unloaded.
-        if self.inner().ends {
+        if self.inner().is_closing {
             return false;
         }
         let lease = self.waiting.partitions.view.settings.broker_session_timeout / 2;

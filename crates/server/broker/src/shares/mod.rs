@@ -119,7 +119,7 @@ impl Shares {
     ) {
         let mut found = Vec::new();
         for partition in acks {
-            match self.led(&member.group, partition.id) {
+            match self.loaded_leader(&member.group, partition.id) {
                 Ok(leader) => found.push((leader, partition)),
                 Err(code) => known.push((partition.id, code)),
             }
@@ -138,7 +138,7 @@ impl Shares {
         }
     }
 
-    fn led(&self, group: &Str, id: TopicIdPartition) -> Result<Arc<ShareLeader>, ErrorCode> {
+    fn loaded_leader(&self, group: &Str, id: TopicIdPartition) -> Result<Arc<ShareLeader>, ErrorCode> {
         let hosted = self.waiting.partitions.find(id)?;
         hosted.partition.leader_view()?;
         let of = SharePartition::new(group, id.topic_id, id.partition);
@@ -167,7 +167,7 @@ impl Shares {
 
     /// If a member disconnected during its fetch, releases the acquired records without waiting for their locks to
     /// expire.
-    pub(crate) fn take_back_if_gone(
+    pub(crate) fn release_if_disconnected(
         &self,
         member: &Member,
         connection: ConnectionId,
@@ -180,7 +180,7 @@ impl Shares {
         }
         reached("a member hung up while records were found for it");
         for got in &found.got {
-            let Ok(leader) = self.led(&member.group, got.id) else {
+            let Ok(leader) = self.loaded_leader(&member.group, got.id) else {
                 continue;
             };
             leader.with(|deliveries, rules| {

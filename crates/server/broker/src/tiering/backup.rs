@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use milena_backup::Error;
-use milena_backup::writer::{self, Host, Identity, LedPartition, Settings, Status};
+use milena_backup::writer::{self, Host, Identity, LeaderPartition, Settings, Status};
 use milena_base::TopicIdPartition;
 use milena_metadata::{ConfigResource, Image};
 use milena_node_dirs::recovery::{
@@ -74,11 +74,11 @@ impl Host for ThisBroker {
         (registered.epoch == view.broker_epoch()).then_some(image)
     }
 
-    fn led(&self, id: TopicIdPartition) -> Option<LedPartition> {
+    fn leader_partition(&self, id: TopicIdPartition) -> Option<LeaderPartition> {
         let hosted = self.broker.partitions.hosted(id)?;
         let partition = &hosted.partition;
         let leader_epoch = partition.leader_view().ok()?.leader_epoch;
-        Some(LedPartition {
+        Some(LeaderPartition {
             leader_epoch,
             high_watermark: partition.high_watermark_in(leader_epoch)?,
             reader: (**partition.reader()).clone(),

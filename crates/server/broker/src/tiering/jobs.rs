@@ -202,7 +202,7 @@ impl Manager {
         let files = files.map_err(|fault| self.broker.partitions.on_fault(fault, out));
         let files = files.ok()??;
         // A replica is truncated only as a follower, so the files are those of the view if the epoch is unchanged.
-        self.led(id, epoch)?;
+        self.hosted_as_leader(id, epoch)?;
         let segment = SegmentMetadata {
             id: SegmentId {
                 topic,
@@ -283,7 +283,7 @@ impl Manager {
     /// Whether the reason for a job still holds.
     fn may_continue(&self, job: &Job) -> bool {
         let mode = self.tracked.get(&job.partition).map(|tracked| tracked.mode);
-        let leads = |epoch| self.led(job.partition, epoch).is_some();
+        let leads = |epoch| self.hosted_as_leader(job.partition, epoch).is_some();
         match job.kind {
             Kind::Upload(epoch) => {
                 self.options.may_upload && mode == Some(Mode::Leader(epoch)) && leads(epoch)

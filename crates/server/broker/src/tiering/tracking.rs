@@ -109,12 +109,12 @@ impl Manager {
 
     fn mode_of(&self, topic: &Topic, index: i32, settings: &TopicSettings) -> Option<Mode> {
         let (assigned, me) = (topic.partitions.get(&index)?, self.broker.view.node().0);
-        let led = (assigned.leader == me).then_some(Epoch(assigned.leader_epoch));
+        let leader_epoch = (assigned.leader == me).then_some(Epoch(assigned.leader_epoch));
         if settings.remote_storage_enable {
             let is_hosted = assigned.replicas.contains(&me);
-            is_hosted.then(|| led.map_or(Mode::Follower, Mode::Leader))
+            is_hosted.then(|| leader_epoch.map_or(Mode::Follower, Mode::Leader))
         } else {
-            led.filter(|_| settings.remote_log_delete_on_disable)
+            leader_epoch.filter(|_| settings.remote_log_delete_on_disable)
                 .map(Mode::Disabled)
         }
     }
@@ -309,7 +309,7 @@ impl Manager {
     }
 
     /// The partition's replica, if this broker still leads it in this epoch.
-    pub(super) fn led(&self, id: TopicIdPartition, epoch: Epoch) -> Option<Arc<Hosted>> {
+    pub(super) fn hosted_as_leader(&self, id: TopicIdPartition, epoch: Epoch) -> Option<Arc<Hosted>> {
         let hosted = self.broker.partitions.hosted(id)?;
         hosted
             .partition
@@ -357,7 +357,7 @@ impl Manager {
         let Mode::Leader(epoch) = mode else {
             return None;
         };
-        self.led(id, epoch)?;
+        self.hosted_as_leader(id, epoch)?;
         let first = plan::after_deletions(&remote, &local);
         // A leader that has not yet seen the deletion of its topic must not take that for retention.
         let has_expired = first.log_start() > local.log_start && !self.topic.is_deleted(id);
@@ -533,7 +533,7 @@ impl Manager {
         };
         tracked.topic = topic.clone();
         let idle = now.mono.since(tracked.changed_at);
-        if !self.topic.is_led_here(id)
+        if !self.topic.is_local_leader(id)
             && idle < self.options.interval.saturating_mul(TAKEOVER_INTERVALS)
         {
             return;

@@ -272,7 +272,7 @@ impl Cleaner {
         let stepped = if is_still_cleanable {
             job.cleaning.step()
         } else {
-            Err(CleanError::Gone)
+            Err(CleanError::LogChanged)
         };
         match stepped {
             Ok(CleanStep::Worked { bytes }) => {
@@ -317,7 +317,7 @@ impl Cleaner {
         });
         match placed {
             Some(Ok(true)) => self.jobs.push_back(job),
-            Some(Ok(false)) | None => self.give_up(job, CleanError::Gone, out),
+            Some(Ok(false)) | None => self.give_up(job, CleanError::LogChanged, out),
             Some(Err(fault)) => self.give_up(job, CleanError::Fault(fault), out),
         }
     }
@@ -376,7 +376,7 @@ impl Cleaner {
     ) {
         match error {
             // The log was deleted or truncated. The next scan reconsiders it.
-            CleanError::Gone => {}
+            CleanError::LogChanged => {}
             CleanError::Fault(fault) => self.broker.partitions.on_fault(fault, out),
             CleanError::Uncleanable(reason) => {
                 let name = &hosted.partition.name;
@@ -440,7 +440,7 @@ impl Mailbox for Cleaner {
             }
             CleanerEvent::Stop => {
                 for job in std::mem::take(&mut self.jobs) {
-                    self.give_up(job, CleanError::Gone, out);
+                    self.give_up(job, CleanError::LogChanged, out);
                 }
                 self.stopped = true;
             }

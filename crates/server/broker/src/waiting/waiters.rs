@@ -283,13 +283,13 @@ mod tests {
     #[test]
     fn a_closed_connection_removes_its_waiters() {
         let waiters = Waiters::default();
-        let [ends, stays] = [1, 2].map(ConnectionId);
+        let [closed, stays] = [1, 2].map(ConnectionId);
         let park = |of, at| waiters.park(of, Arc::new(()), vec!['a'], Instant(at)).0;
         let late = u64::MAX - 1;
-        park(Some(ends), late);
+        park(Some(closed), late);
         let others = [park(Some(stays), late), park(None, late)];
-        park(Some(ends), 10);
-        waiters.hung_up(ends);
+        park(Some(closed), 10);
+        waiters.hung_up(closed);
         let mut left: Vec<_> = waiters.on('a').into_iter().map(|(id, _)| id).collect();
         left.reverse();
         assert_eq!(left, others);
@@ -303,19 +303,19 @@ mod tests {
     #[test]
     fn a_held_request_is_not_parked_for_a_closed_connection() {
         let waiters = Waiters::default();
-        let [ends, stays] = [1, 2].map(ConnectionId);
+        let [closed, stays] = [1, 2].map(ConnectionId);
         let park = |of| {
             waiters
                 .park(Some(of), Arc::new(()), vec!['a'], Instant(20))
                 .0
         };
-        waiters.hold(ends);
+        waiters.hold(closed);
         waiters.hold(stays);
-        waiters.hung_up(ends);
-        let [gone, waits] = [ends, stays].map(park);
-        waiters.go_on(ends);
+        waiters.hung_up(closed);
+        let [dropped, waits] = [closed, stays].map(park);
+        waiters.go_on(closed);
         waiters.go_on(stays);
-        assert!(!waiters.take(gone));
+        assert!(!waiters.take(dropped));
         assert!(waiters.take(waits));
         assert!(is_empty(&waiters));
     }

@@ -105,8 +105,8 @@ fn a_topic_that_is_recreated_in_one_delta_keeps_its_directory() {
             assert!(halts.is_none(), "{halts:?}");
         };
         publish(1, topic(old).to_vec());
-        let gone = RemoveTopicRecord { topic_id: old };
-        let both = [vec![gone.into()], topic(new).to_vec()].concat();
+        let removal = RemoveTopicRecord { topic_id: old };
+        let both = [vec![removal.into()], topic(new).to_vec()].concat();
         publish(4, both);
 
         let id = TopicIdPartition::new(new, 0);

@@ -131,9 +131,9 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
 fn surveys_and_topic_deletions_reach_every_mailbox() {
     let node = &mut with_groups(3, 7);
     let shards = node.parts.groups.shards.iter();
-    let led = shards.map(|shard| shard.coordinator().runtime().led().count());
-    let led: Vec<usize> = led.collect();
-    assert!(!led.contains(&0) && led.iter().sum::<usize>() == 7);
+    let leader_counts = shards.map(|shard| shard.coordinator().runtime().leader_partitions().count());
+    let leader_counts: Vec<usize> = leader_counts.collect();
+    assert!(!leader_counts.contains(&0) && leader_counts.iter().sum::<usize>() == 7);
     node.post(SurveyEvent::MetricsRequested);
     node.pass(1000);
     let survey = node.parts.broker.surveyed.newest().unwrap();

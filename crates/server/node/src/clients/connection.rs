@@ -45,7 +45,7 @@ pub struct Peer {
     pub address: std::net::SocketAddr,
     pub end: ClientEnd,
     /// The authentication deadline. `None` on a listener without SASL, and after it has been checked.
-    pub login_ends: Option<Instant>,
+    pub login_deadline: Option<Instant>,
     pub traffic: Arc<Traffic>,
 }
 
@@ -145,7 +145,7 @@ impl Task {
         let (mut reading, writing) = stream.split();
         let mut wait = Wait::Nothing;
         let idle_after = self.idle_after();
-        let login_takes = self.peer.login_ends.map(|ends| ends - Instant::now());
+        let login_takes = self.peer.login_deadline.map(|deadline| deadline - Instant::now());
         let mut idle = pin!(sleep(login_takes.or(idle_after).unwrap_or(NEVER)));
         loop {
             self.execute().await;
@@ -254,7 +254,7 @@ impl Task {
     /// The time until the next check of the connection, or zero if it must be closed now.
     fn served_for(&mut self, idle_after: Option<Duration>) -> Duration {
         // The deadline applies only to the first login, not to a re-authentication in progress.
-        if self.peer.login_ends.take().is_none() || !self.logs_in {
+        if self.peer.login_deadline.take().is_none() || !self.logs_in {
             return idle_after.map_or(NEVER, |idle_after| self.until_idle(idle_after));
         }
         let (peer, listener) = (self.peer.address, self.peer.end.listener);

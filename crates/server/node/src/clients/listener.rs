@@ -87,9 +87,9 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
     };
     let edge = edge.clone();
     network_threads::spawn(async move {
-        let login_ends = Instant::now() + LOGIN_MAX;
+        let login_deadline = Instant::now() + LOGIN_MAX;
         if let Some(accepted) = accept_tls(stream, address, listener, &edge).await {
-            serve_accepted(accepted, address, listener, login_ends, edge).await;
+            serve_accepted(accepted, address, listener, login_deadline, edge).await;
         }
         drop(ticket);
     });
@@ -117,7 +117,7 @@ async fn accept_tls(
     // Boxed, since it is large and not needed any more when requests are served.
     let reason = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
         Ok(accepted) => return Some(accepted),
-        Err(Refused::Gone) => return None,
+        Err(Refused::Closed) => return None,
         Err(Refused::Because(reason)) => reason,
     };
     edge.connections.refused(listener);
@@ -133,7 +133,7 @@ async fn serve_accepted(
     accepted: Accepted,
     address: SocketAddr,
     listener: usize,
-    login_ends: Instant,
+    login_deadline: Instant,
     edge: Arc<Edge>,
 ) {
     let Opened {
@@ -144,8 +144,8 @@ async fn serve_accepted(
     traffic.last_request.set(edge.clock.now().mono);
     let view = &edge.broker.view;
     let session = view.begin_session(listener, address.ip(), accepted.certificate_name);
-    let login_ends = session.has_login().then_some(login_ends);
-    if accepted.tls.is_some() && login_ends.is_none() {
+    let login_deadline = session.has_login().then_some(login_deadline);
+    if accepted.tls.is_some() && login_deadline.is_none() {
         traffic.logins.add(1); // by the handshake
     }
     // This fails only for a closed connection, for which the address does not matter.
@@ -161,7 +161,7 @@ async fn serve_accepted(
     let peer = Peer {
         address,
         end,
-        login_ends,
+        login_deadline,
         traffic,
     };
     serve(accepted.stream, accepted.tls, peer, edge, replies).await;

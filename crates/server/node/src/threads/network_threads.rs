@@ -37,12 +37,12 @@ thread_local! {
 pub struct Network {
     pub runtime: Runtime,
     pub threads: Arc<NetworkThreads>,
-    _ends_watch: EndsWatch,
+    _watch_guard: WatchGuard,
 }
 
-struct EndsWatch(Arc<NetworkThreads>);
+struct WatchGuard(Arc<NetworkThreads>);
 
-impl Drop for EndsWatch {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         self.0.state().has_stopped = true;
         self.0.wakes_watch.notify_all();
@@ -85,7 +85,7 @@ impl Network {
             .build()?;
         Ok(Network {
             runtime,
-            _ends_watch: EndsWatch(threads.clone()),
+            _watch_guard: WatchGuard(threads.clone()),
             threads,
         })
     }

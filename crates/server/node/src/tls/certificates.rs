@@ -323,16 +323,16 @@ impl<T: TlsConfig> Current<T> {
         let tls = self.now.load();
         let mut state = self.state();
         let State { stores, warned, .. } = &mut *state;
-        let authorities = stores.authorities().iter().filter(|c| c.ends > now_seconds);
+        let authorities = stores.authorities().iter().filter(|c| c.expires_at > now_seconds);
         for certificate in tls.certificates().iter().chain(authorities) {
             let Certificate {
                 subject,
-                ends,
+                expires_at,
                 end_date: end,
                 ..
             } = certificate;
-            let due = warning(ends - now_seconds);
-            let due = due.filter(|days| warned.insert((*days, subject.clone(), *ends)));
+            let due = warning(expires_at - now_seconds);
+            let due = due.filter(|days| warned.insert((*days, subject.clone(), *expires_at)));
             let (listener, subject) = (&self.listener, subject.escape_debug());
             match due {
                 None => {}
@@ -502,7 +502,7 @@ impl Certificates {
             let of_listener = |certificate: &Certificate| ShownCertificate {
                 listener: kept.listener.clone(),
                 subject: certificate.subject.clone(),
-                ends: certificate.ends,
+                expires_at: certificate.expires_at,
             };
             let certificates = kept.now.load_full();
             let shown = certificates.certificates().iter().map(of_listener);

@@ -31,7 +31,7 @@ pub struct Accepted {
 /// Why a client is not served.
 pub enum Refused {
     /// It closed the connection before it sent a byte, as a port scan does.
-    Gone,
+    Closed,
     Because(String),
 }
 
@@ -70,7 +70,7 @@ async fn shake_hands(
     // A client that sends nothing costs no memory for a handshake.
     match stream.peek(&mut [0]).await {
         Ok(1..) => {}
-        _ => return Err((None, Refused::Gone)),
+        _ => return Err((None, Refused::Closed)),
     }
     let refused = |error: &io::Error| Refused::Because(reason(error));
     let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);

@@ -65,7 +65,7 @@ pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
 pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     let address = address(&start)?;
     let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
-    let ends = end_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
+    let signal_guard = end_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
     let (clock, mut prng) = (Clock::start(), Prng::new(seed));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
@@ -88,7 +88,7 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     }
     let standing = Standing {
         client: entrance.client,
-        _ends_on_signals: ends,
+        _signal_guard: signal_guard,
         member,
         controllers,
     };

@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Standing {
     client: Client,
     /// Handles signals until the node itself does.
-    _ends_on_signals: tokio::sync::oneshot::Sender<()>,
+    _signal_guard: tokio::sync::oneshot::Sender<()>,
     member: Member,
     pub(crate) controllers: Addresses,
 }

@@ -184,7 +184,7 @@ fn endless() -> (Server, Receiver<()>) {
 }
 
 #[test]
-fn a_page_ends_when_its_reader_goes() {
+fn a_body_is_dropped_when_its_client_disconnects() {
     let (server, ended) = endless();
     for path in ["/thread", "/task"] {
         let mut stream = send(&server, &get("localhost").replace("/a", path));
@@ -195,7 +195,7 @@ fn a_page_ends_when_its_reader_goes() {
 }
 
 #[test]
-fn a_stop_ends_what_does_not_end() {
+fn stopping_aborts_endless_responses() {
     let (server, ended) = endless();
     let mut stream = send(&server, &get("localhost"));
     stream.read_exact(&mut [0; 100]).unwrap();

@@ -67,7 +67,7 @@ pub struct CleanerOptions {
 #[derive(Debug)]
 pub enum CleanError {
     /// The log was truncated or deleted, or its log start offset has moved.
-    Gone,
+    LogChanged,
     /// The log has batches that can never be cleaned. The text identifies them.
     Uncleanable(String),
     Fault(Fault),
@@ -76,7 +76,7 @@ pub enum CleanError {
 impl fmt::Display for CleanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            CleanError::Gone => f.write_str("the log changed while it was cleaned"),
+            CleanError::LogChanged => f.write_str("the log changed while it was cleaned"),
             CleanError::Uncleanable(reason) => f.write_str(reason),
             CleanError::Fault(fault) => fault.fmt(f),
         }
@@ -248,7 +248,7 @@ impl Cleaning {
 
     fn checked<T>(&self, result: io::Result<T>) -> Result<T, CleanError> {
         result.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => CleanError::Gone,
+            io::ErrorKind::NotFound => CleanError::LogChanged,
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 CleanError::Uncleanable(format!("{}: {error}", self.env.dir().display()))
             }

@@ -253,11 +253,11 @@ impl Log {
 
     fn drop_oldest(&mut self, count: usize, removal: Removal, now: Instant) -> Result<(), Fault> {
         let mut segments = Segments::clone(&self.shared.segments.load());
-        let gone: Segments = segments.drain(..count).collect();
+        let removed: Segments = segments.drain(..count).collect();
         let start = segments
             .first()
             .map_or(self.log_end(), |segment| segment.base());
-        if gone.len() > 1 {
+        if removed.len() > 1 {
             self.allow_gaps(start)?; // a power cut may bring some of the segments back
         }
         match removal {
@@ -272,7 +272,7 @@ impl Log {
             Removal::LocalCopy => self.raise_local_start(start)?,
         }
         self.shared.segments.store(Arc::new(segments));
-        self.delete_files(&gone, now)
+        self.delete_files(&removed, now)
     }
 
     /// Raises the log start offset. The caller knows that the new one is not above the high watermark. Returns whether
@@ -305,13 +305,13 @@ impl Log {
     /// committed. An index without its log file does no harm, since the next start removes it.
     pub(crate) fn delete_files(
         &mut self,
-        gone: &[Arc<Segment>],
+        removed: &[Arc<Segment>],
         now: Instant,
     ) -> Result<(), Fault> {
         let env = Arc::clone(&self.shared.env);
         let mut paths = Vec::new();
-        self.shared.unflushed.forget(gone);
-        for segment in gone {
+        self.shared.unflushed.forget(removed);
+        for segment in removed {
             segment.close_files();
             let renamed = rename_to_deleted(&env, segment.base(), &[FileKind::Log]);
             paths.extend(self.guard(renamed)?);
@@ -320,7 +320,7 @@ impl Log {
             let synced = env.disk.sync_dir(&env.dir());
             self.guard(synced)?;
         }
-        for segment in gone {
+        for segment in removed {
             let renamed = rename_to_deleted(&env, segment.base(), &FileKind::INDEXES);
             paths.extend(self.guard(renamed)?);
             let snapshot = self.snapshots.rename_to_deleted(&env, segment.base());

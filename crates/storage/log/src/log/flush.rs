@@ -44,11 +44,11 @@ impl Flush {
         let env = &self.shared.env;
         let synced = self.sync(env);
         // The partition was deleted and its directory renamed, so its records need not be durable.
-        let gone = |error: &io::Error| {
+        let is_dir_removed = |error: &io::Error| {
             error.kind() == io::ErrorKind::NotFound && matches!(env.disk.stat(&env.dir()), Ok(None))
         };
         match synced {
-            Err(error) if !gone(&error) => Err(env.fault(error)),
+            Err(error) if !is_dir_removed(&error) => Err(env.fault(error)),
             _ => Ok(()),
         }
     }

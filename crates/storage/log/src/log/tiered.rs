@@ -434,7 +434,7 @@ impl Log {
         shared.unflushed.dir.note();
         self.sync_file_names()?;
         shared.tiers.offloaded_to.store(end.0, Ordering::Release);
-        self.lower_ends(end);
+        self.lower_end_offsets(end);
         self.set_log_start(start);
         self.set_recovery_point(end);
         self.publish_first_unstable();

@@ -59,10 +59,10 @@ impl Log {
         self.shared.generation.bump();
         let mut segments = Segments::clone(&self.shared.segments.load());
         let kept = segments.partition_point(|segment| segment.base() <= offset);
-        let gone = segments.split_off(kept);
+        let removed = segments.split_off(kept);
         let active = Arc::clone(&segments[kept - 1]);
-        self.lower_ends(offset);
-        self.delete_from_end(&gone, now)?;
+        self.lower_end_offsets(offset);
+        self.delete_from_end(&removed, now)?;
         // The truncation has to be durable. Otherwise a power cut could bring the old records back, directly before a
         // segment that begins where they end. No check would notice that they differ from the leader's log.
         let cut = active.truncate_to(offset).and_then(|()| active.sync_log());
@@ -102,7 +102,7 @@ impl Log {
         let segment = Arc::new(self.guard(created)?);
         segment.set_next_offset(offset);
         self.shared.unflushed.dir.note();
-        self.lower_ends(offset);
+        self.lower_end_offsets(offset);
         self.set_log_start(offset);
         self.shared.tiers.clear();
         self.set_recovery_point(offset);
@@ -120,22 +120,22 @@ impl Log {
     /// Removes the files of all segments and producer snapshots.
     pub(super) fn delete_all(&mut self, now: Now) -> Result<(), Fault> {
         self.shared.generation.bump();
-        let gone = self.shared.segments.load_full();
-        self.delete_from_end(&gone, now)?;
+        let removed = self.shared.segments.load_full();
+        self.delete_from_end(&removed, now)?;
         let cleared = self.snapshots.clear(&self.shared.env);
         self.guard(cleared)
     }
 
     /// Removes the segments durably, the last one first. So the log on the disk never has a gap, which a recovery would
     /// not notice below the recovery point.
-    fn delete_from_end(&mut self, gone: &[Arc<Segment>], now: Now) -> Result<(), Fault> {
-        let mut last_first = gone.iter().rev();
+    fn delete_from_end(&mut self, removed: &[Arc<Segment>], now: Now) -> Result<(), Fault> {
+        let mut last_first = removed.iter().rev();
         last_first
             .try_for_each(|segment| self.delete_files(std::slice::from_ref(segment), now.mono))
     }
 
     /// Lowers the offsets that readers and recovery use, before the records are removed.
-    pub(super) fn lower_ends(&mut self, offset: Offset) {
+    pub(super) fn lower_end_offsets(&mut self, offset: Offset) {
         self.shared.tiers.truncate_to(offset);
         self.truncated_to = Some(
             self.truncated_to

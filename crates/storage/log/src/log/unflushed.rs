@@ -92,9 +92,9 @@ impl Unflushed {
     }
 
     /// Removes segments that will be deleted. They need no sync.
-    pub(crate) fn forget(&self, gone: &[Arc<Segment>]) {
-        let is_gone = |segment: &Arc<Segment>| gone.iter().any(|gone| Arc::ptr_eq(gone, segment));
-        self.segments().retain(|segment| !is_gone(segment));
+    pub(crate) fn forget(&self, removed: &[Arc<Segment>]) {
+        let is_removed = |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
+        self.segments().retain(|segment| !is_removed(segment));
     }
 
     /// The number of closed segments that a flush has to sync.

@@ -36,8 +36,8 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
     copy.truncate_fully_and_start_at(Offset(8), at(1_000))
         .expect("the log restarts at the offset");
     copy_rest(&log, &mut copy);
-    let ends = |log: &Log| (log.log_start(), log.log_end());
-    assert_eq!(ends(&copy), (Offset(8), Offset(12)));
+    let bounds = |log: &Log| (log.log_start(), log.log_end());
+    assert_eq!(bounds(&copy), (Offset(8), Offset(12)));
     assert_eq!(read(&copy.reader(), 8, 1_000, Offset(12)), [6, 10]);
     let epoch_end = |log: &Log| log.reader().end_offset_for_epoch(Epoch(0));
     assert_eq!(epoch_end(&copy), epoch_end(&log));
@@ -50,7 +50,7 @@ fn a_copy_whose_start_offset_lies_within_a_batch_gets_the_whole_batch() {
     for (recovery_point, log_start) in [(8, 8), (0, 0)] {
         let (copy, _) = copied.open_after_crash(Offset(recovery_point), Offset(log_start));
         let start = Offset(log_start.max(6));
-        assert_eq!(ends(&copy), (start, Offset(12)));
+        assert_eq!(bounds(&copy), (start, Offset(12)));
         assert_eq!(copy.active_producers().len(), 1);
     }
 }

@@ -100,14 +100,14 @@ fn recovery_removes_the_segments_after_a_lost_batch() {
             ..compacted()
         });
         let mut log = fixture.open_new();
-        let mut ends = Vec::new();
+        let mut size_history = Vec::new();
         while log.reader().segment_count() < 4 {
             append(&mut log, keyed(1));
-            ends.push(log.reader().segment_sizes());
+            size_history.push(log.reader().segment_sizes());
         }
         drop(log);
         // The second segment without its last batch.
-        let shorter = ends
+        let shorter = size_history
             .iter()
             .rfind(|sizes| sizes.len() == 2)
             .expect("it grew");

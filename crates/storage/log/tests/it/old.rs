@@ -109,7 +109,7 @@ fn a_damaged_old_message_ends_the_log_after_a_crash() {
 }
 
 #[test]
-fn an_old_message_that_was_cut_behind_its_format_ends_the_log() {
+fn an_old_message_truncated_after_its_magic_byte_ends_the_log() {
     let fixture = LogFixture::new(small());
     let mut log = fixture.open_new();
     copy(&mut log, messages(1, Compression::Gzip, 0..20));

@@ -249,8 +249,8 @@ impl Fetcher {
     }
 
     pub fn unfollow(&mut self, id: TopicIdPartition) {
-        if let Some(gone) = self.partitions.remove(&id) {
-            self.delayed.remove(&(gone.until, id));
+        if let Some(removed) = self.partitions.remove(&id) {
+            self.delayed.remove(&(removed.until, id));
         }
         self.out_of_range.remove(&id);
         self.throttled.remove(&id);

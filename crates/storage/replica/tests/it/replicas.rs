@@ -410,14 +410,14 @@ impl World {
             let leader = self.current().leader.0;
             self.propose(leader);
             self.acknowledge();
-            let ends: BTreeSet<_> = self.nodes.values().map(offsets).collect();
-            let committed = ends.iter().all(|(end, high)| end == high);
-            if ends.len() == 1 && committed && self.current().isr.len() == 3 {
+            let end_offsets: BTreeSet<_> = self.nodes.values().map(offsets).collect();
+            let committed = end_offsets.iter().all(|(end, high)| end == high);
+            if end_offsets.len() == 1 && committed && self.current().isr.len() == 3 {
                 return;
             }
         }
-        let ends: Vec<_> = self.nodes.values().map(offsets).collect();
-        panic!("the replicas do not meet: {ends:?} {:?}", self.current());
+        let end_offsets: Vec<_> = self.nodes.values().map(offsets).collect();
+        panic!("the replicas do not meet: {end_offsets:?} {:?}", self.current());
     }
 
     fn check(&self) {

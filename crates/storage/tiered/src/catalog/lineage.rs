@@ -19,12 +19,12 @@ impl Entry {
     /// The offset below which this segment agrees with a log: the end of the last epoch that both have.
     fn shared_end(&self, epochs: &LeaderEpochs) -> Option<Offset> {
         let local = epochs.entries();
-        let ends = self.runs().filter_map(|(epoch, _, last)| {
+        let end_offsets = self.runs().filter_map(|(epoch, _, last)| {
             let index = local.binary_search_by_key(&epoch, |it| it.epoch).ok()?;
             let next = local.get(index + 1);
             Some(next.map_or(last + 1, |next| next.start_offset.min(last + 1)))
         });
-        ends.last()
+        end_offsets.last()
     }
 
     /// Whether the epochs of this segment show that all its records are records of that log.

@@ -95,8 +95,8 @@ impl Entry {
 
     /// Each epoch that has records in this segment, with its first and last offset.
     pub(super) fn runs(&self) -> impl Iterator<Item = (Epoch, Offset, Offset)> + '_ {
-        let ends = self.epochs().skip(1).map(|next| next.start_offset - 1);
-        let runs = self.epochs().zip(ends.chain([self.end]));
+        let last_offsets = self.epochs().skip(1).map(|next| next.start_offset - 1);
+        let runs = self.epochs().zip(last_offsets.chain([self.end]));
         // The first records of a segment have no epoch if they have an old message format.
         let first = |index, entry: EpochEntry| match index {
             0 => entry.start_offset.min(self.start),

@@ -46,14 +46,14 @@ impl ChunkIndex {
 
     /// The index of chunks with these stored sizes.
     pub fn variable(chunk_bytes: u32, file_bytes: u32, sizes: &[u32]) -> ChunkIndex {
-        let ends = sizes.iter().scan(0, |end, size| {
+        let end_positions = sizes.iter().scan(0, |end, size| {
             *end += u64::from(*size);
             Some(*end)
         });
         ChunkIndex {
             chunk_bytes,
             file_bytes,
-            stored: Stored::Variable(ends.collect()),
+            stored: Stored::Variable(end_positions.collect()),
         }
     }
 
@@ -117,7 +117,7 @@ impl ChunkIndex {
     pub fn heap_bytes(&self) -> usize {
         match &self.stored {
             Stored::Fixed { .. } => 0,
-            Stored::Variable(ends) => size_of_val(ends.as_slice()),
+            Stored::Variable(end_positions) => size_of_val(end_positions.as_slice()),
         }
     }
 
@@ -130,7 +130,7 @@ impl ChunkIndex {
                 let size = if chunk == self.count() { last } else { each };
                 u64::from(previous) * u64::from(*each) + u64::from(*size)
             }
-            Stored::Variable(ends) => ends[previous as usize],
+            Stored::Variable(end_positions) => end_positions[previous as usize],
         }
     }
 }

@@ -142,7 +142,7 @@ fn replicas_that_copied_a_compacted_log_find_each_others_segments() {
 }
 
 #[test]
-fn a_piece_ends_where_its_segment_diverges_from_the_log() {
+fn a_segment_is_readable_until_it_diverges_from_the_log() {
     let end = |own: &[(i32, i64)], theirs: &[(i32, i64)]| {
         let (remote, log) = (
             log_of(&[segment(1, 100, 199, theirs)]),

@@ -211,8 +211,8 @@ impl History {
             return Ok(());
         }
         if self.members[at].there {
-            let gone = self.leaving(at, LEAVE_FOR_A_WHILE);
-            self.send_heartbeat(gone)?;
+            let leave = self.leaving(at, LEAVE_FOR_A_WHILE);
+            self.send_heartbeat(leave)?;
             self.write_members(out)?;
             self.members[at].id = self.new_id();
         }

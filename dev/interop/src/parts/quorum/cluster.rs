@@ -483,7 +483,7 @@ impl Cluster {
 
     /// Waits until every partition of the topic has this leader and these in-sync replicas, as a broker sees them. An
     /// empty leader means any.
-    pub fn wait_led(&self, broker_id: u16, topic: &str, leader: &str, isr: &str) -> Result<(), String> {
+    pub fn wait_for_leader(&self, broker_id: u16, topic: &str, leader: &str, isr: &str) -> Result<(), String> {
         self.until(
             &format!("{topic} is led by {leader:?}, in sync {isr}"),
             || {

@@ -99,7 +99,7 @@ fn kafka_joins_by_snapshot(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_alive(4, &[1, 4])?;
     // Apache Kafka's broker forwards this to Milena's controller.
     cluster.create(1, "both", "1:4,4:1")?;
-    cluster.wait_led(4, "both", "", "1,4")?;
+    cluster.wait_for_leader(4, "both", "", "1,4")?;
     produce_and_consume(cluster, 4, 1, "both", "first", 0)?;
     step!(
         "broker 1, Apache Kafka, registers with Milena's controller; records through both brokers"
@@ -110,10 +110,10 @@ fn kafka_joins_by_snapshot(cluster: &mut Cluster) -> Result<(), String> {
 fn a_silent_kafka_broker_is_fenced(cluster: &Cluster) -> Result<(), String> {
     cluster.signal(1, "STOP")?;
     cluster.wait_alive(4, &[4])?;
-    cluster.wait_led(4, "both", "4", "4")?;
+    cluster.wait_for_leader(4, "both", "4", "4")?;
     cluster.signal(1, "CONT")?;
     cluster.wait_alive(4, &[1, 4])?;
-    cluster.wait_led(4, "both", "", "1,4")?;
+    cluster.wait_for_leader(4, "both", "", "1,4")?;
     step!("broker 1 falls silent: fenced, its partitions led by 4; back: unfenced and in sync");
     Ok(())
 }
@@ -152,12 +152,12 @@ fn milena_comes_back_empty(cluster: &mut Cluster) -> Result<(), String> {
 fn a_milena_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
     cluster.end(4, End::Clean)?;
     cluster.wait_alive(1, &[1])?;
-    cluster.wait_led(1, "both", "1", "1")?;
+    cluster.wait_for_leader(1, "both", "1", "1")?;
     cluster.create(1, "while-away", "1")?;
     cluster.launch(4)?;
     cluster.wait_alive(1, &[1, 4])?;
-    cluster.wait_led(1, "both", "", "1,4")?;
-    cluster.wait_led(4, "while-away", "1", "1")?;
+    cluster.wait_for_leader(1, "both", "", "1,4")?;
+    cluster.wait_for_leader(4, "while-away", "1", "1")?;
     produce_and_consume(cluster, 1, 4, "both", "second", 20)?;
     step!("broker 4, Milena, leaves an Apache Kafka controller in order and comes back");
     Ok(())
@@ -198,7 +198,7 @@ fn the_leader_is_killed(cluster: &mut Cluster) -> Result<(), String> {
         other => Err(format!("{other:?}")),
     })?;
     cluster.create(4, "after", "4,4")?;
-    cluster.wait_led(4, "before-0", "4", "4")?;
+    cluster.wait_for_leader(4, "before-0", "4", "4")?;
     let maker = cluster.maker(next);
     step!("{leader} is killed: {next}, {maker:?}, leads in epoch {later}; a topic by way of 4");
     Ok(())
@@ -238,7 +238,7 @@ fn a_kafka_broker_joins(cluster: &mut Cluster) -> Result<(), String> {
     cluster.wait_caught_up(&[1, 5, 6])?;
     same_snapshot(cluster, 1, 5)?;
     cluster.create(5, "both", "5:6,6:5")?;
-    cluster.wait_led(5, "both", "", "5,6")?;
+    cluster.wait_for_leader(5, "both", "", "5,6")?;
     produce_and_consume(cluster, 5, 6, "both", "first", 0)?;
     step!("broker 5, Apache Kafka, joins a quorum that is Milena's alone");
     Ok(())
@@ -248,10 +248,10 @@ fn a_kafka_broker_joins(cluster: &mut Cluster) -> Result<(), String> {
 fn a_kafka_broker_is_killed(cluster: &mut Cluster) -> Result<(), String> {
     cluster.end(5, End::Killed)?;
     cluster.wait_alive(6, &[6])?;
-    cluster.wait_led(6, "both", "6", "6")?;
+    cluster.wait_for_leader(6, "both", "6", "6")?;
     cluster.launch(5)?;
     cluster.wait_alive(6, &[5, 6])?;
-    cluster.wait_led(6, "both", "", "5,6")?;
+    cluster.wait_for_leader(6, "both", "", "5,6")?;
     produce_and_consume(cluster, 6, 5, "both", "second", 20)?;
     step!("broker 5 is killed: fenced; back: unfenced and in sync");
     Ok(())
@@ -260,7 +260,7 @@ fn a_kafka_broker_is_killed(cluster: &mut Cluster) -> Result<(), String> {
 fn a_kafka_broker_leaves(cluster: &mut Cluster) -> Result<(), String> {
     cluster.end(5, End::Clean)?;
     cluster.wait_alive(6, &[6])?;
-    cluster.wait_led(6, "both", "6", "6")?;
+    cluster.wait_for_leader(6, "both", "6", "6")?;
     let bootstrap = cluster.broker(6);
     let words = ["unregister", "--bootstrap-server", &bootstrap, "--id", "5"];
     tool("kafka-cluster", &words)?;

@@ -38,17 +38,17 @@ fn scenario(cluster: &mut Cluster, bucket: &Path) -> Result<(), String> {
     for topic in &mut topics {
         hand_over(cluster, topic, between)?;
     }
-    let [led_by_milena, led_by_kafka] = &mut topics;
+    let [milena_topic, kafka_topic] = &mut topics;
     delete_topic(cluster, bucket)?;
-    expire(cluster, led_by_milena, bucket)?;
+    expire(cluster, milena_topic, bucket)?;
     // Apache Kafka completes an upload only after it has read all earlier metadata records, and a restart reads them
     // again.
-    led_by_milena.reassign(cluster, &[KAFKA])?;
-    led_by_milena.append_and_read(cluster)?;
+    milena_topic.reassign(cluster, &[KAFKA])?;
+    milena_topic.append_and_read(cluster)?;
     cluster.end(KAFKA, End::Clean)?;
     cluster.launch(KAFKA)?;
-    cluster.wait_led(KAFKA, led_by_kafka.name, "1", "1")?;
-    led_by_kafka.append_and_read(cluster)?;
+    cluster.wait_for_leader(KAFKA, kafka_topic.name, "1", "1")?;
+    kafka_topic.append_and_read(cluster)?;
     println!(
         "  Apache Kafka uploads and reads after Milena's retention and topic deletion, also after a restart"
     );

@@ -146,7 +146,7 @@ impl Topic {
         let mut isr: Vec<String> = replicas.iter().map(u16::to_string).collect();
         isr.sort();
         self.leader = replicas[0];
-        cluster.wait_led(
+        cluster.wait_for_leader(
             self.leader,
             self.name,
             &self.leader.to_string(),

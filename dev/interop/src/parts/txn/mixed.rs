@@ -53,7 +53,7 @@ fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
     for at in 0..IDS {
         let id = format!("t{at}");
         clients.expect(&format!("start {id} {id} 60000"), "ok")?;
-        for (ends, value) in [("commit", "a"), ("abort", "b"), ("commit", "c")] {
+        for (ending_command, value) in [("commit", "a"), ("abort", "b"), ("commit", "c")] {
             let value = format!("{id}{value}");
             let offset = 10 * at + usize::from(value.ends_with('c'));
             for command in [
@@ -61,11 +61,11 @@ fn transactions(cluster: &Cluster) -> Result<[usize; 2], String> {
                 format!("send {id} milenas {value}"),
                 format!("send {id} kafkas {value}"),
                 format!("offset {id} group milenas {offset}"),
-                format!("{ends} {id}"),
+                format!("{ending_command} {id}"),
             ] {
                 clients.expect(&command, "ok")?;
             }
-            if ends == "commit" {
+            if ending_command == "commit" {
                 committed.push(value);
             }
         }

@@ -61,11 +61,11 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
 
 /// The key or value of the record at an offset.
 async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Result<Shown, PageError> {
-    let gone = || PageError::not_there("This record no longer exists.");
-    let record = search.next().await?.map_err(|_| gone())?;
+    let deleted = || PageError::not_there("This record no longer exists.");
+    let record = search.next().await?.map_err(|_| deleted())?;
     // If it was deleted, the search finds a later one.
     if *from != From::Offset(record.offset) {
-        return Err(gone());
+        return Err(deleted());
     }
     if record.omitted_bytes.is_some() {
         return Err(PageError::wrong(

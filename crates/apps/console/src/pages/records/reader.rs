@@ -26,14 +26,14 @@ const LOOK: Duration = Duration::from_millis(50);
 pub struct Reader {
     consumer: Consumer,
     /// The exclusive end offsets; `None` to read indefinitely.
-    ends: Option<BTreeMap<Partition, i64>>,
+    end_offsets: Option<BTreeMap<Partition, i64>>,
 }
 
 impl Reader {
     pub fn new(
         session: &Session,
         starts: &BTreeMap<Partition, i64>,
-        ends: Option<BTreeMap<Partition, i64>>,
+        end_offsets: Option<BTreeMap<Partition, i64>>,
     ) -> Result<Reader, Error> {
         let properties = PROPERTIES.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut config = ConsumerConfig::new(&BTreeMap::from(properties))?;
@@ -42,7 +42,7 @@ impl Reader {
             |(partition, offset): (&Partition, &i64)| (partition.clone(), Start::Offset(*offset));
         let starts = Subscription::Partitions(starts.iter().map(start).collect());
         let consumer = Consumer::new(new_client(session), config, starts)?;
-        Ok(Reader { consumer, ends })
+        Ok(Reader { consumer, end_offsets })
     }
 
     /// The next record; `None` at the end offsets or at the deadline.
@@ -56,7 +56,7 @@ impl Reader {
                 continue;
             };
             let own = (record.topic.clone(), record.partition);
-            let end = self.ends.as_ref().and_then(|ends| ends.get(&own));
+            let end = self.end_offsets.as_ref().and_then(|end_offsets| end_offsets.get(&own));
             if end.is_none_or(|end| record.offset < *end) {
                 return Ok(Some(record));
             }
@@ -69,8 +69,8 @@ impl Reader {
                 .position(partition)
                 .is_some_and(|at| at >= *end)
         };
-        self.ends
+        self.end_offsets
             .as_ref()
-            .is_some_and(|ends| ends.iter().all(reached))
+            .is_some_and(|end_offsets| end_offsets.iter().all(reached))
     }
 }

@@ -77,7 +77,7 @@ async fn starts(
     client: &mut Client,
     from: &From,
     begins: &BTreeMap<Partition, i64>,
-    ends: &BTreeMap<Partition, i64>,
+    end_offsets: &BTreeMap<Partition, i64>,
 ) -> Result<BTreeMap<Partition, i64>, PageError> {
     let within = |(partition, end): (&Partition, &i64), offset: i64| {
         let begin = begins.get(partition).copied().unwrap_or_default();
@@ -91,25 +91,25 @@ async fn starts(
         From::Newest(before) => {
             let high =
                 |(p, end): (&Partition, &i64)| within((p, end), of(before, p).unwrap_or(*end));
-            ends.iter().map(high).collect()
+            end_offsets.iter().map(high).collect()
         }
         From::Oldest => begins.clone(),
-        From::Offset(offset) => ends.iter().map(|own| within(own, *offset)).collect(),
+        From::Offset(offset) => end_offsets.iter().map(|own| within(own, *offset)).collect(),
         From::Offsets(all) => {
             let start = |(p, end): (&Partition, &i64)| within((p, end), of(all, p).unwrap_or(*end));
-            ends.iter().map(start).collect()
+            end_offsets.iter().map(start).collect()
         }
         From::Time(time) => {
-            let partitions: Vec<Partition> = ends.keys().cloned().collect();
+            let partitions: Vec<Partition> = end_offsets.keys().cloned().collect();
             let found = offsets(client, &partitions, Time::At(*time)).await?;
             // If all records are older, the partition has no match.
             let start = |(p, end): (&Partition, &i64)| match found.get(p) {
                 Some(offset) if *offset >= 0 => (p.clone(), *offset),
                 _ => (p.clone(), *end),
             };
-            ends.iter().map(start).collect()
+            end_offsets.iter().map(start).collect()
         }
-        From::Live => ends.clone(),
+        From::Live => end_offsets.clone(),
     })
 }
 
@@ -130,8 +130,8 @@ impl Search {
             )));
         }
         let begins = offsets(&mut client, &partitions, Time::Beginning).await?;
-        let ends = offsets(&mut client, &partitions, Time::End).await?;
-        let at = starts(&mut client, &filter.from, &begins, &ends).await?;
+        let end_offsets = offsets(&mut client, &partitions, Time::End).await?;
+        let at = starts(&mut client, &filter.from, &begins, &end_offsets).await?;
         let is_live = filter.from == From::Live;
         let way = match filter.from {
             From::Newest(_) => Direction::Backwards {
@@ -140,7 +140,7 @@ impl Search {
                 highs: at.clone(),
             },
             _ => {
-                let reader = Reader::new(&session, &at, (!is_live).then_some(ends))?;
+                let reader = Reader::new(&session, &at, (!is_live).then_some(end_offsets))?;
                 Direction::Forwards(Box::new(reader))
             }
         };
@@ -276,7 +276,7 @@ impl Search {
         let Direction::Backwards { window, highs, .. } = &self.way else {
             return Ok(());
         };
-        let (window, ends) = (*window, highs.clone());
+        let (window, end_offsets) = (*window, highs.clone());
         let begin = |partition: &Partition| self.begins.get(partition).copied().unwrap_or_default();
         let low = |(partition, high): (&Partition, &i64)| {
             (
@@ -284,8 +284,8 @@ impl Search {
                 (high - window).max(begin(partition)).min(*high),
             )
         };
-        let lows: BTreeMap<Partition, i64> = ends.iter().map(low).collect();
-        let mut reader = Reader::new(&self.session, &lows, Some(ends))?;
+        let lows: BTreeMap<Partition, i64> = end_offsets.iter().map(low).collect();
+        let mut reader = Reader::new(&self.session, &lows, Some(end_offsets))?;
         let mut found: BTreeMap<Partition, VecDeque<ConsumerRecord>> = BTreeMap::new();
         while !self.is_over_limit()
             && let Some(mut record) = reader.next(self.until).await?

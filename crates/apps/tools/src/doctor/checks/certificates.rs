@@ -36,9 +36,9 @@ fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &
     let Certificate {
         subject, end_date, ..
     } = certificate;
-    let days = (certificate.ends - now).div_euclid(DAY_SECONDS);
+    let days = (certificate.expires_at - now).div_euclid(DAY_SECONDS);
     let remedy = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, or restart the broker.";
-    if certificate.ends < now {
+    if certificate.expires_at < now {
         report.problem(ABOUT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
     } else if certificate.begins > now {
         let message = format!(
@@ -91,7 +91,7 @@ mod tests {
             issuer: "CN=ca".into(),
             names: ["DNS:a".to_owned()].into(),
             begins: DAY_SECONDS,
-            ends: 100 * DAY_SECONDS,
+            expires_at: 100 * DAY_SECONDS,
             end_date: "1970-04-11".into(),
         };
         let level = |day: i64| {

@@ -141,8 +141,8 @@ fn epochs_and_producer_ids_never_decrease() {
     let controller: i64 = listed[nodes::CONTROLLER_EPOCH].parse().expect("a number");
     assert!(controller >= number(state, "controller_epoch") && controller >= 40);
     assert!(number("/latest_producer_id_block", "block_end") >= 999);
-    for gone in [nodes::CONTROLLER, nodes::CLUSTER] {
-        assert!(!listed.contains_key(gone), "{gone}");
+    for removed in [nodes::CONTROLLER, nodes::CLUSTER] {
+        assert!(!listed.contains_key(removed), "{removed}");
     }
 }
 

@@ -138,7 +138,7 @@ fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
 }
 
 fn compile_either(nodes: &[Node], states: &mut Vec<State>) -> Result<(), String> {
-    let mut ends = Vec::new();
+    let mut jumps = Vec::new();
     for (i, node) in nodes.iter().enumerate() {
         if i + 1 == nodes.len() {
             compile(node, states)?;
@@ -147,11 +147,11 @@ fn compile_either(nodes: &[Node], states: &mut Vec<State>) -> Result<(), String>
         let fork = states.len();
         states.push(State::Fork(fork + 1, 0));
         compile(node, states)?;
-        ends.push(states.len());
+        jumps.push(states.len());
         states.push(State::Fork(0, 0));
         states[fork] = State::Fork(fork + 1, states.len());
     }
-    for end in ends {
+    for end in jumps {
         states[end] = State::Fork(states.len(), states.len());
     }
     Ok(())

@@ -30,7 +30,7 @@ const BATCH_BYTES_MAX: i32 = 64 << 10;
 /// The purpose of a request. A lookup has the group offset for which each partition is read.
 #[derive(Debug)]
 enum Call {
-    Ends,
+    EndOffsets,
     Lookups(Lookup, BTreeMap<Named, i64>),
 }
 
@@ -48,7 +48,7 @@ impl Calls {
 
     pub fn request_end_offsets(&mut self, of: BrokerId, partitions: Vec<Named>, now: Now, out: &mut Outbox) {
         let request = list_offsets(partitions, LATEST);
-        self.call(of, request, Call::Ends, now, out);
+        self.call(of, request, Call::EndOffsets, now, out);
     }
 
     /// A request names a partition only once. Later surveys request its other positions.
@@ -89,7 +89,7 @@ impl Calls {
         out: &mut Outbox,
     ) {
         let version_max = match call {
-            Call::Ends | Call::Lookups(Lookup::LogStart, _) => i16::MAX,
+            Call::EndOffsets | Call::Lookups(Lookup::LogStart, _) => i16::MAX,
             Call::Lookups(..) => FETCH_BY_NAME,
         };
         self.last += 1;
@@ -113,7 +113,7 @@ impl Calls {
     pub fn on_response(&mut self, response: PeerResponse, survey: &mut Survey, now: Now) {
         match self.by_tag.remove(&response.tag) {
             None => {}
-            Some(Call::Ends) => {
+            Some(Call::EndOffsets) => {
                 for (name, end) in offsets(response) {
                     let growth = survey.partitions.entry(name).or_default();
                     growth.saw(end, now.wall.0);

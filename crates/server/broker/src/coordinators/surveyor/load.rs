@@ -21,13 +21,13 @@ pub(super) fn read(broker: &Broker, now: Instant) -> Reading {
         .topics
         .by_name()
         .flat_map(|topic| topic.partitions.values());
-    let led = partitions.filter(|partition| partition.leader == broker.view.node().0);
+    let leader_partitions = partitions.filter(|partition| partition.leader == broker.view.node().0);
     let mut reading = Reading {
         broker: BYTES.map(|field| counts.topics.total(field, &topics)),
         topics: used
             .map(|(topic, totals)| (topic.name().to_owned(), totals))
             .collect(),
-        under_replicated: led
+        under_replicated: leader_partitions
             .filter(|partition| is_under_replicated(partition))
             .count() as i32,
         ..Reading::default()

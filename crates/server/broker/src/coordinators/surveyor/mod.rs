@@ -65,7 +65,7 @@ struct Begun {
     /// The previous survey, until the end offsets are known.
     before: Option<Arc<Survey>>,
     /// Whether the end offsets are known, so that the pending requests are for the next records.
-    has_ends: bool,
+    has_end_offsets: bool,
 }
 
 impl LagSampler {
@@ -209,7 +209,7 @@ impl LagSampler {
         self.begun = Some(Begun {
             survey,
             before,
-            has_ends: false,
+            has_end_offsets: false,
         });
         self.go_on(now, out);
     }
@@ -225,10 +225,10 @@ impl LagSampler {
         while self.calls.are_over()
             && let Some(mut begun) = self.begun.take()
         {
-            if begun.has_ends {
+            if begun.has_end_offsets {
                 return self.finish(Arc::new(begun.survey), now);
             }
-            begun.has_ends = true;
+            begun.has_end_offsets = true;
             if let Some(before) = begun.before.take() {
                 begun.survey.next_records = next_records::continued(&begun.survey, &before);
             }

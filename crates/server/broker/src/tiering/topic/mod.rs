@@ -160,7 +160,7 @@ impl MetadataTopic {
     }
 
     /// Whether this broker leads the shard of a partition.
-    pub fn is_led_here(&self, partition: TopicIdPartition) -> bool {
+    pub fn is_local_leader(&self, partition: TopicIdPartition) -> bool {
         let leader = self.readers[self.index_of(partition)].leader;
         leader.is_some_and(|(leader, _)| leader == self.broker.view.node())
     }

@@ -106,7 +106,7 @@ impl Moves {
         now: Now,
     ) -> Result<Log, CopyError> {
         let options = hosted.partition.with_log(|log| log.options().clone());
-        let options = options.ok_or(CopyError::Gone)?;
+        let options = options.ok_or(CopyError::LogRemoved)?;
         let name = hosted.partition.name.clone();
         let disk = self.partitions.dirs.disk.clone();
         let (mut log, _) = Log::open(disk, path, name, options, hints, now)?;

@@ -204,7 +204,7 @@ impl Moves {
                 reached("a copy is overtaken when it is to take over");
                 Stepped::Next(now.mono + BEHIND_PAUSE)
             }
-            CopyError::Gone => Stepped::Cancelled,
+            CopyError::LogRemoved => Stepped::Cancelled,
             CopyError::Unreadable(error) => {
                 let name = &moving.hosted.partition.name;
                 warn!(partition = %name, "failed to copy the log to another directory: {error}");

@@ -162,8 +162,8 @@ fn a_session_in_use_is_not_evicted_and_an_evicted_one_is_not_found() {
     }
     assert_eq!(fetch(0, 0, 150_000), Ok(0));
     assert_ne!(fetch(0, 0, 270_000), Ok(0));
-    let gone = Err(ErrorCode::FetchSessionIdNotFound);
-    assert_eq!(fetch(id, 301, 270_000), gone);
+    let not_found = Err(ErrorCode::FetchSessionIdNotFound);
+    assert_eq!(fetch(id, 301, 270_000), not_found);
 }
 
 #[test]

@@ -524,10 +524,10 @@ fn transactions<N: Node>(table: &mut Table<'_, N>) {
         producer_id: 123_456,
     });
     table.probe("", 3, &request);
-    ends_of_transactions(table);
+    transaction_completion(table);
 }
 
-fn ends_of_transactions<N: Node>(table: &mut Table<'_, N>) {
+fn transaction_completion<N: Node>(table: &mut Table<'_, N>) {
     let partition = request_with!(txn_offset_commit_request::TxnOffsetCommitRequestPartition {
         partition_index: PARTITION,
     });

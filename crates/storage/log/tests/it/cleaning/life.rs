@@ -56,7 +56,7 @@ fn random_operations_always_keep_the_newest_record_of_each_key() {
     println!("{counts:?} {compared:?}");
     assert!(counts.cleanings > 100 && counts.interrupted > 10 && counts.crashes > 30);
     assert!(compared.dropped > 1_000 && compared.aborted > 100);
-    assert!(compared.tombstones_kept > 100 && compared.tombstones_gone > 100);
+    assert!(compared.tombstones_kept > 100 && compared.tombstones_removed > 100);
 }
 
 impl Life {
@@ -163,7 +163,7 @@ impl Life {
         loop {
             if interrupt_after.is_some_and(|after| steps >= after) {
                 cleaning.abandon().map_err(CleanError::Fault)?;
-                return Err(CleanError::Gone);
+                return Err(CleanError::LogChanged);
             }
             steps += 1;
             match cleaning.step()? {
@@ -306,7 +306,7 @@ impl Life {
         let commit = self.prng.chance(1, 2);
         let producer = which as i64;
         let marker = self.append(marker(producer, 0, commit), AppendOrigin::Coordinator);
-        self.model.ends.push(End {
+        self.model.txn_ends.push(End {
             producer,
             marker,
             commit,

@@ -58,7 +58,7 @@ pub fn clean(
                 let placed = log.put_in_place(&mut cleaning, now);
                 if !placed.map_err(CleanError::Fault)? {
                     cleaning.abandon().map_err(CleanError::Fault)?;
-                    return Err(CleanError::Gone);
+                    return Err(CleanError::LogChanged);
                 }
             }
             CleanStep::Done { cleaned_to } => return Ok((cleaned_to, cleaning.stats())),

@@ -26,7 +26,7 @@ pub struct End {
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub records: BTreeMap<i64, Stored>,
-    pub ends: Vec<End>,
+    pub txn_ends: Vec<End>,
     /// Producer epoch and last sequence number of each producer.
     pub sequences: BTreeMap<i64, i32>,
     /// The same values at each log end offset.
@@ -50,7 +50,7 @@ pub struct Compared {
     pub dropped: u64,
     pub aborted: u64,
     pub tombstones_kept: u64,
-    pub tombstones_gone: u64,
+    pub tombstones_removed: u64,
 }
 
 impl Model {
@@ -66,8 +66,8 @@ impl Model {
     }
 
     fn end_of(&self, offset: i64, producer: i64) -> Option<End> {
-        let ends = self.ends.iter();
-        let mut of = ends.filter(|end| end.producer == producer && end.marker > offset);
+        let txn_ends = self.txn_ends.iter();
+        let mut of = txn_ends.filter(|end| end.producer == producer && end.marker > offset);
         of.next().copied()
     }
 
@@ -133,7 +133,7 @@ impl Model {
             match (&record.value, is_there) {
                 (None, true) => compared.tombstones_kept += 1,
                 (None, false) => {
-                    compared.tombstones_gone += 1;
+                    compared.tombstones_removed += 1;
                     // No older record of a deleted key may be left.
                     let older = found.iter().find(|(older, record)| {
                         record.key == key && !self.is_aborted(**older, record)

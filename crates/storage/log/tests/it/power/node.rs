@@ -405,7 +405,7 @@ impl AfterPowerCut {
         let follows = self.batches[from..]
             .windows(2)
             .all(|two| two[0].last + 1 == two[1].base);
-        let ends = self
+        let reaches_end = self
             .batches
             .last()
             .is_none_or(|last| last.last + 1 == self.end);
@@ -414,7 +414,7 @@ impl AfterPowerCut {
             Some(first) => first.base <= first_required,
             None => first_required >= self.end,
         };
-        follows && ends && starts
+        follows && reaches_end && starts
     }
 
     pub fn summary(&self) -> String {

@@ -22,15 +22,15 @@ pub fn probe_all<N: Node>(table: &mut Table<'_, N>) {
     }
     table.probe(", by an unknown id", 6, &deletion(unknown));
     // A broker may still have the topic that the previous user deleted.
-    let mut gone = Uuid::ZERO;
+    let mut deleted_id = Uuid::ZERO;
     table.probe_each::<DeleteTopicsRequest>(", by id", 6, |table, name, _| {
         make_topic(table, "t-doomed");
         let id = table.until(|table| {
-            Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != gone)
+            Some(super::topic_id(table, "t-doomed")).filter(|id| *id != Uuid::ZERO && *id != deleted_id)
         });
         let response = table.as_user(name, 6, &deletion(id));
         if response.responses[0].error_code == 0 {
-            gone = id;
+            deleted_id = id;
         }
         response
     });
