@@ -10,7 +10,7 @@ use milena_base::{Prng, Uuid};
 use milena_config::{NodeConfig, Properties};
 use milena_console::{Console, Own};
 use milena_disk::{Disk, OsDisk};
-use milena_node::zookeeper::Standing;
+use milena_node::zookeeper::Membership;
 use milena_node::{Clock, Ready};
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 use milena_tools::settings;
@@ -146,8 +146,8 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
         if let Some(path) = &arguments.file {
             settings::look_beside(path, &mut start);
         }
-        let (config, standing) = milena_node::zookeeper::enter(start)?;
-        return serve(config, unresolved, Some(standing), log);
+        let (config, migration) = milena_node::zookeeper::enter(start)?;
+        return serve(config, unresolved, Some(migration), log);
     }
     let (config, warnings) =
         NodeConfig::from_properties(&properties).map_err(|error| error.to_string())?;
@@ -164,7 +164,7 @@ fn run(arguments: ServerArguments, log: Log) -> Result<(), String> {
 fn serve(
     config: NodeConfig,
     unresolved: Properties,
-    standing: Option<Standing>,
+    migration: Option<Membership>,
     log: Log,
 ) -> Result<(), String> {
     let config = config.with_system_properties(settings::system_properties());
@@ -188,7 +188,7 @@ fn serve(
         // The other end lives until the node has stopped.
         let _ = keep.send((console, registry, start_balancer(&own, ready)));
     };
-    let served = milena_node::run_with(config, unresolved, standing, ready, None, log.loggers);
+    let served = milena_node::run_with(config, unresolved, migration, ready, None, log.loggers);
     drop(kept);
     served.map_err(|error| error.to_string())
 }

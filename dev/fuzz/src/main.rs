@@ -46,9 +46,9 @@ fn main() -> ExitCode {
         options.names.is_empty() || options.names.iter().any(|name| name == target.name)
     };
     for target in TARGETS.iter().filter(is_selected) {
-        let most = run(target, &options);
+        let peak_max = run(target, &options);
         println!(
-            "{}: {} cases, no panic, at most {most} bytes beyond twice the input",
+            "{}: {} cases, no panic, at most {peak_max} bytes beyond twice the input",
             target.name, options.cases
         );
     }
@@ -87,7 +87,7 @@ fn run(target: &Target, options: &Options) -> u64 {
     // One-time initialization is not attributed to the input.
     examples.iter().for_each(|example| (target.parse)(example));
     let mut prng = Prng::new(options.seed);
-    let mut most = 0;
+    let mut peak_max = 0;
     for _ in 0..options.cases {
         let input = mutate(&examples, &mut prng);
         let guard = PrintInputOnPanic(target.name, &input);
@@ -95,9 +95,9 @@ fn run(target: &Target, options: &Options) -> u64 {
         let beyond = peak.bytes.saturating_sub(2 * input.len() as u64);
         assert!(beyond <= OWN_MEMORY_BYTES_MAX, "it took {beyond} bytes");
         std::mem::forget(guard);
-        most = most.max(beyond);
+        peak_max = peak_max.max(beyond);
     }
-    most
+    peak_max
 }
 
 /// Prints the input that made the target panic.

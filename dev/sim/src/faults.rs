@@ -13,11 +13,11 @@ use milena_metadata::{Image, Partition};
 use crate::clients::admin::AdminOp;
 use crate::net::Host;
 use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot, mailbox_of};
-use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Whom};
+use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Peers};
 use crate::world::{Event, World};
 
 /// The free bytes left on a filled disk.
-const ROOM: u64 = 3 * 4096;
+const FREE_BYTES: u64 = 3 * 4096;
 
 impl World {
     pub fn fault(&mut self, at: usize) {
@@ -156,7 +156,7 @@ impl World {
         let durable = self.plan.shape.flushed && sound;
         let risks_all = matches!(
             kind,
-            Kind::Replace { .. } | Kind::NoRoom { .. } | Kind::Rot { .. } | Kind::LyingDisk { .. }
+            Kind::Replace { .. } | Kind::NoSpace { .. } | Kind::Rot { .. } | Kind::LyingDisk { .. }
         );
         if durable && !risks_all {
             return None;
@@ -167,11 +167,11 @@ impl World {
             | Kind::Io { sync: true }
             | Kind::BadDir { .. }
             | Kind::LyingDisk { .. }
-            | Kind::NoRoom { .. }
+            | Kind::NoSpace { .. }
             | Kind::Rot { .. } => {
                 // Corruption targets only data that another replica has.
                 let rots = matches!(kind, Kind::Rot { .. });
-                let short = |n: &Node| n.lacks_room || n.is_full();
+                let short = |n: &Node| n.is_out_of_space || n.is_full();
                 let dies = |n: &Node| n.armed.is_some() || short(n) || n.loses_logs && !rots;
                 let risky = others().any(|n| n.unrecovered || dies(n));
                 (risky || at.unrecovered).then_some("another has not recovered")
@@ -216,12 +216,12 @@ impl World {
             }
             Kind::Stall { mailbox, time } => self.stall(node, &[mailbox], time),
             Kind::Rest { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
-            Kind::Isolate { whom, cut, time } => {
+            Kind::Isolate { peers, cut, time } => {
                 let nodes = self.nodes.len();
-                let others = match whom {
-                    Whom::All => 0..nodes + self.clients.len(),
-                    Whom::Nodes => 0..nodes,
-                    Whom::Clients => nodes..nodes + self.clients.len(),
+                let others = match peers {
+                    Peers::All => 0..nodes + self.clients.len(),
+                    Peers::Nodes => 0..nodes,
+                    Peers::Clients => nodes..nodes + self.clients.len(),
                 };
                 let others = others.filter(|host| *host != node);
                 let ways = others.flat_map(|other| ways(node, other, cut)).collect();
@@ -242,7 +242,7 @@ impl World {
             }
             Kind::Jump { millis } => self.nodes[node].wall_offset = millis,
             Kind::Full { time } => self.fill(node, time),
-            Kind::NoRoom { file } => self.take_room(node, file),
+            Kind::NoSpace { file } => self.fail_next_write(node, file),
             Kind::Io { sync } => self.fail_io(node, sync),
             Kind::BadDir { time } => self.break_dir(node, time),
             Kind::Rot { which, time } => self.rot(node, which, time),
@@ -303,10 +303,10 @@ impl World {
     }
 
     /// Fails the next write to a file with this suffix, even if the reserve is released for it.
-    fn take_room(&mut self, node: usize, file: &str) {
+    fn fail_next_write(&mut self, node: usize, file: &str) {
         let at = &mut self.nodes[node];
         at.disk_failed = true;
-        at.lacks_room = true;
+        at.is_out_of_space = true;
         at.disk.fail(Op::Write, file, ErrorKind::StorageFull, 2);
     }
 
@@ -349,7 +349,7 @@ impl World {
             .disk
             .space(Path::new("/"))
             .expect("a disk tells its space");
-        at.disk.set_quota(Some(space.total - space.free + ROOM));
+        at.disk.set_quota(Some(space.total - space.free + FREE_BYTES));
         at.disk_failed = true;
         self.at(self.now + time, Event::Unfill(node));
     }

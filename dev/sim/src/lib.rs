@@ -153,11 +153,11 @@ fn clients(plan: &Plan) -> Vec<Client> {
     )];
     let first_value = |number: usize| (number as u64 + 1) << 32;
     for at in 0..plan.shape.producers {
-        let (most, batches) = (plan.shape.in_flight_max, plan.batches);
-        let burst = if plan.shape.bursts { most } else { 1 };
+        let (in_flight_max, batches) = (plan.shape.in_flight_max, plan.batches);
+        let burst = if plan.shape.bursts { in_flight_max } else { 1 };
         let (brokers, topics) = (brokers.clone(), topics.clone());
         let (writes, first) = (Writes::of_producers(&plan.shape), first_value(at));
-        let producer = Producer::new(writes, brokers, topics, batches, most, burst, first);
+        let producer = Producer::new(writes, brokers, topics, batches, in_flight_max, burst, first);
         clients.push(client(format!("producer{at}"), Box::new(producer)));
     }
     for at in 0..plan.shape.transactors {

@@ -75,7 +75,7 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             rot: Rot::Sound,
             has_lied: false,
             disk_failed: false,
-            lacks_room: false,
+            is_out_of_space: false,
             armed: None,
             down_for: 0,
             loses_logs: false,
@@ -368,7 +368,7 @@ impl World {
             at.whole_since = at.life;
         }
         at.disk_failed = false;
-        at.lacks_room = false;
+        at.is_out_of_space = false;
         if let Some(forgotten) = at.forgets.take() {
             at.forget(&forgotten);
         }

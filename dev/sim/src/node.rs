@@ -387,7 +387,7 @@ pub struct Node {
     /// Whether a disk fault was injected, so that a halt is expected.
     pub disk_failed: bool,
     /// Whether a write fails for lack of space in this incarnation, which may crash it or fail a log directory.
-    pub lacks_room: bool,
+    pub is_out_of_space: bool,
     /// The failure (power loss or process kill) and downtime to apply when the disk reaches the armed call.
     pub armed: Option<(Ended, Time)>,
     pub down_for: Time,

@@ -159,7 +159,7 @@ pub enum Cut {
 
 /// What a node is cut off from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whom {
+pub enum Peers {
     All,
     /// The other nodes: clients still reach it.
     Nodes,
@@ -214,7 +214,7 @@ pub enum Kind {
     /// Its followers stop fetching.
     Rest { time: Time },
     /// Isolated from a whole class of hosts.
-    Isolate { whom: Whom, cut: Cut, time: Time },
+    Isolate { peers: Peers, cut: Cut, time: Time },
     /// Cut off from one other node or client.
     Part { other: usize, cut: Cut, time: Time },
     /// Client requests on existing connections are delayed until after their retries on new connections.
@@ -228,7 +228,7 @@ pub enum Kind {
     /// Its disk is full.
     Full { time: Time },
     /// The next write to a file with this suffix fails for lack of space.
-    NoRoom { file: &'static str },
+    NoSpace { file: &'static str },
     /// One write or fsync of the node's partitions fails.
     Io { sync: bool },
     /// All I/O in the node's second log directory fails, until the first restart after this time.
@@ -391,7 +391,7 @@ impl Kind {
             | Kind::Rot { time, .. } => *time,
             Kind::Reset
             | Kind::Jump { .. }
-            | Kind::NoRoom { .. }
+            | Kind::NoSpace { .. }
             | Kind::Io { .. }
             | Kind::Move { .. }
             | Kind::Voter
@@ -460,11 +460,11 @@ fn shape(prng: &mut Prng) -> Shape {
 }
 
 /// Picks some kinds of faults, then generates several faults of those kinds.
-fn some_faults(most: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
+fn some_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
     let mut kinds: Vec<u64> = (0..KINDS).collect();
     prng.shuffle(&mut kinds);
     kinds.truncate(1 + prng.below(5) as usize);
-    let count = 1 + prng.below(most);
+    let count = 1 + prng.below(count_max);
     (0..count)
         .map(|_| {
             let kind = kinds[prng.below(kinds.len() as u64) as usize];
@@ -524,7 +524,7 @@ fn draw(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {
             time,
         },
         5 => Kind::Isolate {
-            whom: Whom::All,
+            peers: Peers::All,
             cut,
             time,
         },

@@ -26,7 +26,7 @@ impl Proxies {
             return Err(format!("console.hosts: {host:?} is not a host name"));
         }
         let trusted = proxies.iter().map(|text| match AclHost::parse(text) {
-            AclHost::Any | AclHost::Nobody => Err(format!(
+            AclHost::Any | AclHost::Invalid => Err(format!(
                 "console.proxies: {text:?} is neither an IP address nor a CIDR range"
             )),
             host => Ok(host),

@@ -230,7 +230,7 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
     let mut events = Events::new();
     let mut count = 0;
     let ended = loop {
-        if plan.messages.is_some_and(|most| count >= most) {
+        if plan.messages.is_some_and(|max| count >= max) {
             break Ended::Enough;
         }
         let batch = match next(consumer, plan, &mut events).await {
@@ -307,7 +307,7 @@ fn print(
 ) -> Result<(), Ended> {
     let left = plan
         .messages
-        .map_or(usize::MAX, |most| (most - *count) as usize);
+        .map_or(usize::MAX, |max| (max - *count) as usize);
     let mut text = Vec::new();
     let mut acknowledgements = Vec::new();
     let mut unreadable = None;

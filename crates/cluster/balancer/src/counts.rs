@@ -36,7 +36,7 @@ fn is_uneven(placement: &Placement, topic: TopicIndex) -> bool {
         .map(|(_, count)| *count);
     let is_everywhere = counts.clone().count() == placement.targets.len();
     let least = counts.clone().min().filter(|_| is_everywhere).unwrap_or(0);
-    counts.max().is_some_and(|most| most >= least + 2)
+    counts.max().is_some_and(|max| max >= least + 2)
 }
 
 /// Moves replicas of `topic` from the broker that has most to one that has fewest. `counts` has each broker's number.
@@ -65,7 +65,7 @@ fn even_out(placement: &mut Placement, topic: TopicIndex, mut counts: Vec<u32>) 
         let targets = placement.lowest_of_each_rack(|broker| {
             has_fewer(broker).then(|| {
                 (
-                    !placement.brokers[broker].has_room(typical_bytes),
+                    !placement.brokers[broker].has_capacity(typical_bytes),
                     load(broker),
                 )
             })
@@ -132,7 +132,7 @@ impl Goal {
             .chain(source.movable.nearest(self.topic, bytes));
         candidates.find(|&partition| {
             placement.may_move(partition, from, to)
-                && placement.brokers[to].has_room(placement.partition(partition).bytes)
+                && placement.brokers[to].has_capacity(placement.partition(partition).bytes)
                 && placement.keeps_topic_even(partition, from, to)
         })
     }

@@ -128,7 +128,7 @@ pub enum Impossible {
         minimum: usize,
     },
     #[error("no broker has room for the {bytes} bytes of partition {topic}-{partition}")]
-    NoRoom {
+    NoCapacity {
         topic: String,
         partition: i32,
         bytes: u64,

@@ -32,7 +32,7 @@ impl PlacedBroker {
         self.state == BrokerState::Available && !self.is_drained
     }
 
-    pub fn has_room(&self, bytes: u64) -> bool {
+    pub fn has_capacity(&self, bytes: u64) -> bool {
         self.can_grow_by(bytes) && self.dirs.fit(bytes)
     }
 

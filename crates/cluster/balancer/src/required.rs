@@ -115,7 +115,7 @@ fn reassign(
                     available,
                 }
             } else {
-                Impossible::NoRoom {
+                Impossible::NoCapacity {
                     topic,
                     partition: partition.index,
                     bytes: partition.bytes,
@@ -177,7 +177,7 @@ pub(crate) fn best_target(
     }
     let candidates = placement.lowest_of_each_rack(|broker| {
         let placed = &placement.brokers[broker];
-        let is_possible = placed.has_room(partition.bytes) && !partition.replicas.contains(&broker);
+        let is_possible = placed.has_capacity(partition.bytes) && !partition.replicas.contains(&broker);
         is_possible.then_some((topic_replicas[broker], placed.replicas, placed.bytes))
     });
     candidates
@@ -205,13 +205,13 @@ fn rack_move(
 ) -> Option<(BrokerIndex, BrokerIndex)> {
     let partition = placement.partition(index);
     let crowding = |broker: &BrokerIndex| placement.in_rack_of(index, *broker, None);
-    let most = partition
+    let max = partition
         .replicas
         .iter()
         .map(crowding)
         .max()
-        .filter(|most| partition.is_movable && *most > 1)?;
-    let is_emptier = |broker: &BrokerIndex| crowding(broker) + 2 <= most;
+        .filter(|max| partition.is_movable && *max > 1)?;
+    let is_emptier = |broker: &BrokerIndex| crowding(broker) + 2 <= max;
     if !racks.iter().any(is_emptier) {
         return None;
     }
@@ -219,7 +219,7 @@ fn rack_move(
         .replicas
         .iter()
         .copied()
-        .filter(|broker| crowding(broker) == most);
+        .filter(|broker| crowding(broker) == max);
     let from = crowded.max_by_key(|broker| {
         (
             !partition.original.contains(broker),

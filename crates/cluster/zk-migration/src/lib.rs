@@ -11,7 +11,7 @@
 //!
 //! | Crate | Adapter | Purpose |
 //! |---|---|---|
-//! | `node` | `zookeeper/`, and `Standing` in `server/mod.rs` | the socket and the thread |
+//! | `node` | `zookeeper/`, and `Membership` in `server/mod.rs` | the socket and the thread |
 //! | `auth` | `client/zookeeper.rs` | the SASL login |
 //! | `tools` | `from_zookeeper.rs`, `back_to_zookeeper.rs`, `migration.rs` | the commands |
 //! | `tools` | `look_beside` in `settings.rs` | finds other brokers on the machine |

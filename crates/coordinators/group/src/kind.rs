@@ -47,8 +47,8 @@ impl Committing<'_> {
     /// producers that send no group metadata.
     pub(crate) fn skips_member_validation(&self, group_is_empty: bool) -> bool {
         let (request, epoch) = (self.request, self.request.generation_id_or_member_epoch);
-        let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
-        (epoch < 0 && group_is_empty) || (self.version.is_none() && epoch == -1 && names_nobody)
+        let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
+        (epoch < 0 && group_is_empty) || (self.version.is_none() && epoch == -1 && is_anonymous)
     }
 
     /// Whether the request's version supports only generations.
@@ -117,7 +117,7 @@ pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T
 // Errors shared by all group types that have member epochs.
 
 /// A full group rejects new members. `is_known`: the member is already in the group.
-pub(crate) fn check_room(
+pub(crate) fn check_group_size(
     kind: &str,
     members: usize,
     max: i32,

@@ -110,7 +110,7 @@ pub enum AclHost {
     One(IpAddr),
     Range(AddressRange),
     /// The text is not an address. It matches no client, as in Kafka.
-    Nobody,
+    Invalid,
 }
 
 impl AclHost {
@@ -119,9 +119,9 @@ impl AclHost {
             return AclHost::Any;
         }
         if text.contains('/') {
-            return AddressRange::parse(text).map_or(AclHost::Nobody, AclHost::Range);
+            return AddressRange::parse(text).map_or(AclHost::Invalid, AclHost::Range);
         }
-        text.parse().map_or(AclHost::Nobody, AclHost::One)
+        text.parse().map_or(AclHost::Invalid, AclHost::One)
     }
 
     /// Whether this matches a client's address.
@@ -130,7 +130,7 @@ impl AclHost {
             AclHost::Any => true,
             AclHost::One(one) => one == address,
             AclHost::Range(range) => range.contains(address),
-            AclHost::Nobody => false,
+            AclHost::Invalid => false,
         }
     }
 }
@@ -210,8 +210,8 @@ mod tests {
         assert_eq!(matched("::/0", &all), all[3..]);
         assert_eq!(matched("2001:db8::/32", &all), ["2001:db8::1"]);
         assert_eq!(matched("10.1.2.3/032", &all), ["10.1.2.3"]);
-        for nobody in ["localhost", "", "10.0.0.0/33", "10.0.0/8", "/8", "::/-1"] {
-            assert!(matched(nobody, &all).is_empty(), "{nobody}");
+        for invalid in ["localhost", "", "10.0.0.0/33", "10.0.0/8", "/8", "::/-1"] {
+            assert!(matched(invalid, &all).is_empty(), "{invalid}");
         }
     }
 

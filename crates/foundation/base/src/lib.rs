@@ -22,7 +22,7 @@ mod uuid;
 pub use digest::Digest;
 pub use error::ErrorCode;
 pub use ids::{BrokerId, Epoch, Offset, TopicIdPartition, TopicPartition};
-pub use log_limit::{LogLimit, NoRoom};
+pub use log_limit::{LogLimit, WhenFull};
 pub use plant::{Plant, plant, planted};
 pub use prng::Prng;
 pub use reached::{reached, take_reached};

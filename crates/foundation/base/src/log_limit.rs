@@ -11,7 +11,7 @@ const PAUSE: Duration = Duration::from_secs(60);
 
 /// The policy for a new key when the table of recent keys is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoRoom {
+pub enum WhenFull {
     /// Log every occurrence, so that no line is lost.
     Log,
     /// Do not log it, so that many addresses together cannot flood the log.
@@ -29,16 +29,16 @@ struct Logged {
 #[derive(Debug)]
 pub struct LogLimit<K> {
     keys_max: usize,
-    no_room: NoRoom,
+    when_full: WhenFull,
     logged: Mutex<BTreeMap<K, Logged>>,
 }
 
 impl<K: Ord> LogLimit<K> {
     /// Remembers `keys_max` keys at most.
-    pub fn new(keys_max: usize, no_room: NoRoom) -> LogLimit<K> {
+    pub fn new(keys_max: usize, when_full: WhenFull) -> LogLimit<K> {
         LogLimit {
             keys_max,
-            no_room,
+            when_full,
             logged: Mutex::default(),
         }
     }
@@ -64,7 +64,7 @@ impl<K: Ord> LogLimit<K> {
             logged.insert(key, Logged { at, unlogged });
             return Some(1);
         }
-        (self.no_room == NoRoom::Log).then_some(1)
+        (self.when_full == WhenFull::Log).then_some(1)
     }
 }
 
@@ -74,8 +74,8 @@ mod tests {
 
     #[test]
     fn a_line_is_logged_once_a_minute_and_a_flood_of_keys_fills_no_memory() {
-        for (no_room, logged) in [(NoRoom::Skip, 63), (NoRoom::Log, 9_998)] {
-            let limit = LogLimit::new(64, no_room);
+        for (when_full, logged) in [(WhenFull::Skip, 63), (WhenFull::Log, 9_998)] {
+            let limit = LogLimit::new(64, when_full);
             let at = |second| Instant::ZERO + Duration::from_secs(second);
             let counts = [0, 1, 59, 60, 61].map(|second| limit.count(1, at(second)));
             assert_eq!(counts, [Some(1), None, None, Some(3), None]);

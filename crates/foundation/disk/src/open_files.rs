@@ -63,7 +63,7 @@ impl OpenFiles {
     }
 
     /// Closes files until one more can be opened. Files in use stay open, so the limit may be exceeded temporarily.
-    fn make_room(&self) {
+    fn evict_if_full(&self) {
         let max = self.max.load(Ordering::Relaxed);
         if self.count() < max {
             return;
@@ -227,7 +227,7 @@ impl KeptFile {
         let mut state = slot.state();
         if state.open.is_none() {
             drop(state);
-            files.make_room();
+            files.evict_if_full();
             state = slot.state();
         }
         state.check()?;

@@ -17,9 +17,9 @@ pub struct Bucket {
 impl Bucket {
     /// The current token count. The capacity is the quota over all windows.
     fn fill(&mut self, quota: f64, windows: Windows, now: Instant) -> f64 {
-        let most = quota * windows.whole().as_secs_f64();
-        let tokens = self.tokens.map_or(most, |(tokens, at)| {
-            most.min(tokens + quota * now.since(at).as_secs_f64())
+        let capacity = quota * windows.whole().as_secs_f64();
+        let tokens = self.tokens.map_or(capacity, |(tokens, at)| {
+            capacity.min(tokens + quota * now.since(at).as_secs_f64())
         });
         self.tokens = Some((tokens, now));
         tokens

@@ -13,26 +13,26 @@ pub struct Recent<K, V> {
     old: BTreeMap<K, V>,
     turned: Instant,
     keep: Duration,
-    most: usize,
+    capacity: usize,
 }
 
 impl<K: Clone + Ord, V: Default> Recent<K, V> {
-    /// `keep` is the minimum retention of a value. If there are more than `most` values, the least recently used are
+    /// `keep` is the minimum retention of a value. If there are more than `capacity` values, the least recently used are
     /// evicted earlier.
-    pub fn new(keep: Duration, most: usize) -> Recent<K, V> {
+    pub fn new(keep: Duration, capacity: usize) -> Recent<K, V> {
         Recent {
             young: BTreeMap::new(),
             old: BTreeMap::new(),
             turned: Instant::ZERO,
             keep,
-            most,
+            capacity,
         }
     }
 
     /// Returns the value of a key, inserting a new one if it is missing.
     pub fn get(&mut self, key: &K, now: Instant) -> &mut V {
         self.forget(now);
-        if self.young.len() >= self.most / 2 && !self.young.contains_key(key) {
+        if self.young.len() >= self.capacity / 2 && !self.young.contains_key(key) {
             self.rotate(now);
         }
         if !self.young.contains_key(key) {

@@ -76,7 +76,7 @@ fn bad_contents() -> Vec<Case> {
         BASE_TIMESTAMP,
         &(NOW + 1_000_000_000_000).to_be_bytes(),
     );
-    let most = [0x7f, 0xff, 0xff, 0xff];
+    let max = [0x7f, 0xff, 0xff, 0xff];
     let coded = |codec| with(good(), ATTRIBUTES, &[0, codec]);
     let counted = |count: &[u8; 4]| with(good(), COUNT, count);
     vec![
@@ -94,7 +94,7 @@ fn bad_contents() -> Vec<Case> {
         ("one record too many", counted(&[0, 0, 0, 2]), INVALID),
         ("count 0", counted(&[0; 4]), INVALID),
         ("count -1", counted(&[0xff; 4]), INVALID),
-        ("count 2^31", counted(&most), INVALID),
+        ("count 2^31", counted(&max), INVALID),
         (
             "last delta",
             with(good(), LAST_DELTA, &[0, 0, 0, 9]),

@@ -527,10 +527,10 @@ fn the_offsets_of_groups_stay_small() {
     node_dir.within(EFFECT_WITHIN, "the first commit", || {
         commit(&mut wire, 0) == 0
     });
-    let mut most = 0;
+    let mut max_bytes = 0;
     for offset in 1..=COMMITS {
         assert_eq!(commit(&mut wire, offset), 0);
-        most = most.max(bytes_of(&node_dir, OFFSETS));
+        max_bytes = max_bytes.max(bytes_of(&node_dir, OFFSETS));
     }
     // Only the active segment and one earlier commit remain.
     node_dir.within(EFFECT_WITHIN, "it becomes small", || {
@@ -544,7 +544,7 @@ fn the_offsets_of_groups_stay_small() {
         committed(&mut wire) == COMMITS
     });
     println!(
-        "compaction: {COMMITS} commits, at most {most} bytes of offsets, {} in the end",
+        "compaction: {COMMITS} commits, at most {max_bytes} bytes of offsets, {} in the end",
         bytes_of(&node_dir, OFFSETS)
     );
 }
@@ -563,11 +563,11 @@ fn the_states_of_transactions_stay_small() {
     // The name is the key of each of its records.
     let name: &str = "n".repeat(METADATA_BYTES).leak();
     let mut producer = Producer::start(&node, name, NEW, 60_000);
-    let mut most = 0;
+    let mut max_bytes = 0;
     for _ in 0..COUNT {
         producer.sent("t", "v");
         assert_eq!(producer.end(true), 0);
-        most = most.max(bytes_of(&node_dir, TRANSACTIONS));
+        max_bytes = max_bytes.max(bytes_of(&node_dir, TRANSACTIONS));
     }
     node_dir.within(EFFECT_WITHIN, "it becomes small", || {
         bytes_of(&node_dir, TRANSACTIONS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
@@ -580,7 +580,7 @@ fn the_states_of_transactions_stay_small() {
     assert_eq!(state(&mut next.coordinator, name), "Ongoing");
     assert_eq!(next.end(true), 0);
     println!(
-        "compaction: {COUNT} transactions, at most {most} bytes of their states, {} in the end",
+        "compaction: {COUNT} transactions, at most {max_bytes} bytes of their states, {} in the end",
         bytes_of(&node_dir, TRANSACTIONS)
     );
 }

@@ -141,7 +141,7 @@ fn bytes_are_bounded_but_the_first_batch_always_comes() {
     let topic = Topic::new(&mut wire, "bounded", 2);
     let size = fill(&mut wire, "bounded");
     let mut cases = 0;
-    for (partition_max, max, least, most) in [
+    for (partition_max, max, least, expected_max) in [
         (1, 1, size, size),
         (1, 10 << 20, size, size),
         (10 << 20, 1, size, size),
@@ -155,7 +155,7 @@ fn bytes_are_bounded_but_the_first_batch_always_comes() {
         let found = wire.call(&fetch, 18);
         let got = bytes(only(&found)).len();
         assert!(
-            (least..=most).contains(&got),
+            (least..=expected_max).contains(&got),
             "{got} of {partition_max}, {max}"
         );
         cases += 1;

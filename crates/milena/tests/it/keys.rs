@@ -258,14 +258,14 @@ fn the_only_listener_has_the_limit_too() {
 /// A client that sends only the length of a large request blocks other large requests, but nothing else.
 #[test]
 fn requests_under_way_take_no_more_memory_than_they_may() {
-    let most = 1_048_576_i32;
+    let max_bytes = 1_048_576_i32;
     let node_dir = NodeDir::new()
-        .with("socket.request.max.bytes", &most.to_string())
-        .with("queued.max.request.bytes", &most.to_string());
+        .with("socket.request.max.bytes", &max_bytes.to_string())
+        .with("queued.max.request.bytes", &max_bytes.to_string());
     let node = node_dir.start();
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     let mut silent = Wire::connect(&node.address);
-    silent.send_raw(&most.to_be_bytes());
+    silent.send_raw(&max_bytes.to_be_bytes());
     let request = produce("t", batch(&[&[b'x'; 50_000]], now_ms(), Codec::NONE), 1);
     let mut waiting = until("a large request waits", || {
         let mut wire = Wire::connect(&node.address);

@@ -121,8 +121,8 @@ fn records_go_through_tls_and_others_are_refused_with_a_reason() {
     drop(node);
 
     let node = node_dir.start();
-    let mut nobody = Wire::connect_by(&node.address, &authority.client(None));
-    assert!(nobody.try_call(&api_versions(), 3).is_none());
+    let mut anonymous = Wire::connect_by(&node.address, &authority.client(None));
+    assert!(anonymous.try_call(&api_versions(), 3).is_none());
     node_dir.wait_for_log("it sent no certificate");
     node.stop();
 }

@@ -151,8 +151,8 @@ fn log_levels_are_set_while_the_node_runs() {
 /// The bootstrap address responds, but advertises an unreachable one.
 #[test]
 fn an_advertised_address_that_cannot_be_reached_is_named() {
-    let [port, controller, nobody] = milena_testkit::free_ports();
-    let nowhere = format!("127.0.0.1:{nobody}");
+    let [port, controller, unused_port] = milena_testkit::free_ports();
+    let nowhere = format!("127.0.0.1:{unused_port}");
     let listeners = format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
     let node_dir = NodeDir::new()
         .with("listeners", &listeners)

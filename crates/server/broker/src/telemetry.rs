@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use milena_auth::Session;
-use milena_base::{LogLimit, NoRoom, Prng};
+use milena_base::{LogLimit, WhenFull, Prng};
 use milena_config::NodeConfig;
 use milena_metadata::{ConfigResource, Configs, Image};
 use milena_telemetry::{Client, ClientMetrics};
@@ -37,7 +37,7 @@ impl Telemetry {
         Telemetry {
             clients: ClientMetrics::new(bytes_max, prng),
             subscribed: Mutex::default(),
-            refusals: LogLimit::new(1, NoRoom::Skip),
+            refusals: LogLimit::new(1, WhenFull::Skip),
         }
     }
 

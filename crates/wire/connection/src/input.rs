@@ -73,9 +73,9 @@ impl Input {
     /// The buffer to append received bytes to, with room for a sensible read. The room exceeds what the peer
     /// has sent by at most [`TRUSTED_BYTES_MAX`].
     pub fn buffer(&mut self) -> &mut BytesMut {
-        let (needed, desired) = self.room();
-        let has_room = self.buffer.capacity() - self.buffer.len() >= needed;
-        if !has_room && !self.buffer.try_reclaim(desired) {
+        let (needed, desired) = self.read_capacity();
+        let has_capacity = self.buffer.capacity() - self.buffer.len() >= needed;
+        if !has_capacity && !self.buffer.try_reclaim(desired) {
             // `reserve` would double the allocation and copy the frames that were consumed already.
             let mut larger = BytesMut::with_capacity(self.buffer.len() + desired);
             larger.extend_from_slice(&self.buffer);
@@ -85,7 +85,7 @@ impl Input {
     }
 
     /// The room that the next read needs, and the room to allocate if there is less.
-    fn room(&self) -> (usize, usize) {
+    fn read_capacity(&self) -> (usize, usize) {
         let Some(announced) = self.announced() else {
             return (self.read_ahead_bytes, self.read_ahead_bytes);
         };
@@ -113,8 +113,8 @@ impl Input {
             // Requests arrive faster than they are handled.
             READ_AHEAD_BYTES
         };
-        let room = desired.max(self.read_ahead_bytes / 2);
-        self.read_ahead_bytes = room.clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES);
+        let capacity = desired.max(self.read_ahead_bytes / 2);
+        self.read_ahead_bytes = capacity.clamp(READ_AHEAD_BYTES_MIN, READ_AHEAD_BYTES);
     }
 
     fn announced(&self) -> Option<i64> {
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn capacity_follows_the_last_frame_and_the_bytes_after_it() {
         let mut input = Input::new(1 << 20);
-        let mut room_behind = |frames: &[usize]| {
+        let mut capacity_after = |frames: &[usize]| {
             for length in frames {
                 let bytes = vec![0; *length];
                 input.buffer().put_slice(&(*length as i32).to_be_bytes());
@@ -207,11 +207,11 @@ mod tests {
             input.release_if_idle();
             input.buffer().capacity()
         };
-        assert_eq!(room_behind(&[100]), READ_AHEAD_BYTES_MIN);
-        assert_eq!(room_behind(&[2000]), 2564);
-        assert_eq!(room_behind(&[100]), 1282);
-        assert_eq!(room_behind(&[100, 100, 100]), READ_AHEAD_BYTES / 2);
-        assert_eq!(room_behind(&[100_000]), READ_AHEAD_BYTES);
+        assert_eq!(capacity_after(&[100]), READ_AHEAD_BYTES_MIN);
+        assert_eq!(capacity_after(&[2000]), 2564);
+        assert_eq!(capacity_after(&[100]), 1282);
+        assert_eq!(capacity_after(&[100, 100, 100]), READ_AHEAD_BYTES / 2);
+        assert_eq!(capacity_after(&[100_000]), READ_AHEAD_BYTES);
     }
 
     /// Reads a backlog of equal frames as a socket would. Returns the number of reads and the largest buffer capacity.

@@ -117,8 +117,8 @@ impl Examples {
             &[],
             "100: granted\n2000: refused\noops: not a number: oops",
         )?;
-        let nobody = ["--timeout", "2", "ask", "100"];
-        self.expect_output(program, &nobody, "100: no answer within 2 s")?;
+        let without_server = ["--timeout", "2", "ask", "100"];
+        self.expect_output(program, &without_server, "100: no answer within 2 s")?;
         let mut servers = Vec::new();
         for index in 0..2 {
             servers.push(Background::start(

@@ -146,9 +146,9 @@ fn check(at: &str, olds: &mut ToolHost) -> Result<(), String> {
         }
     }
     for (topic, expected) in [("plain", 400), ("paid", 2), ("later", 10)] {
-        let most = expected.to_string();
+        let max_messages = expected.to_string();
         let words = ["--topic", topic, "--from-beginning", "--max-messages"];
-        let words = [&there[..], &words, &[&most, "--timeout-ms", "60000"]].concat();
+        let words = [&there[..], &words, &[&max_messages, "--timeout-ms", "60000"]].concat();
         let committed = ["--isolation-level", "read_committed"];
         let words = [&words[..], &committed].concat();
         let output = olds.run("kafka-console-consumer", &words, "")?.out;

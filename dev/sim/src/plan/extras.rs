@@ -18,7 +18,7 @@ pub(super) fn draw(shape: &mut Shape, faults: &mut Vec<Fault>, seed: u64) {
         voters,
         classic,
         rot,
-        last_standing,
+        last_replica_loses_power,
         relapse,
         shared_disk,
         repeats,
@@ -182,7 +182,7 @@ fn rot(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
 }
 
 /// The last in-sync replica loses power, and returns before the others are unfenced.
-fn last_standing(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
+fn last_replica_loses_power(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.flushed = false;
     let mut brokers = shape.brokers();
     let last = brokers.swap_remove(prng.below(brokers.len() as u64) as usize);
@@ -241,7 +241,7 @@ fn shared_disk(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
             at: prng.below(FAULTY),
             on: None,
             pick: Pick::Leader(prng.next_u64()),
-            kind: Kind::NoRoom {
+            kind: Kind::NoSpace {
                 file: FILES[prng.below(FILES.len() as u64) as usize],
             },
         });

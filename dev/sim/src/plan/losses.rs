@@ -3,7 +3,7 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, FAULTY, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Pick, SECOND, Shape, Sign, Time, Whom,
+    Cut, FAULTY, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Pick, SECOND, Shape, Sign, Time, Peers,
 };
 use crate::node::HOUSEKEEPING;
 
@@ -105,7 +105,7 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
         let node = a_broker(shape, prng);
         let time = 4 * SECOND + prng.below(3 * SECOND);
         let alone = Kind::Isolate {
-            whom: Whom::Nodes,
+            peers: Peers::Nodes,
             cut: Cut::Both,
             time,
         };

@@ -3,7 +3,7 @@
 
 use milena_base::Prng;
 
-use super::{Cut, FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, Shape, Sign, Time, Whom};
+use super::{Cut, FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, Shape, Sign, Time, Peers};
 use crate::node::TO_CONTROLLER;
 
 pub(super) fn draw(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
@@ -32,7 +32,7 @@ fn deposed(at: Time, prng: &mut Prng) -> Vec<Fault> {
     let mut alone = |on| {
         let time = 3 * SECOND + prng.below(5 * SECOND);
         let kind = Kind::Isolate {
-            whom: Whom::Nodes,
+            peers: Peers::Nodes,
             cut: Cut::Both,
             time,
         };
@@ -54,7 +54,7 @@ fn joined(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         time: 9 * SECOND + prng.below(2 * SECOND),
     };
     let silent = Kind::Isolate {
-        whom: Whom::Nodes,
+        peers: Peers::Nodes,
         cut: Cut::Out,
         time: 8 * SECOND,
     };
@@ -142,7 +142,7 @@ fn late(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.adds_implicitly = prng.chance(1, 4);
     let mut cut = |at| {
         let kind = Kind::Isolate {
-            whom: Whom::Clients,
+            peers: Peers::Clients,
             cut: Cut::In,
             time: LATE + prng.below(3 * SECOND),
         };

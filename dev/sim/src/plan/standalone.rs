@@ -5,7 +5,7 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, Roles, SECOND, Shape, Sign, Time, Whom,
+    Cut, Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, Roles, SECOND, Shape, Sign, Time, Peers,
 };
 use crate::node::{GROUPS, MAILBOXES, SHARE_STATE, TRANSACTIONS};
 
@@ -163,9 +163,9 @@ fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (round, mailbox) in (0..).zip(mailboxes) {
         let at = SECOND + round * 8 * SECOND + prng.below(SECOND);
-        let (whom, cut) = (Whom::Nodes, Cut::Both);
+        let (peers, cut) = (Peers::Nodes, Cut::Both);
         let isolate = Kind::Isolate {
-            whom,
+            peers,
             cut,
             time: 6 * SECOND,
         };

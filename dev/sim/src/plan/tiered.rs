@@ -6,7 +6,7 @@ use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, Del
 
 use super::{
     Cut, FAULTY, Fault, Kind, Loss, MILLI, PASSING_TOPIC, Pick, Plan, SECOND, Shape, Sign, Time,
-    UNCLEAN_TOPIC, Whom, at_call, extras, lasting, pick, scaling, some_faults,
+    UNCLEAN_TOPIC, Peers, at_call, extras, lasting, pick, scaling, some_faults,
 };
 use crate::node::{METADATA, TIERING};
 
@@ -150,7 +150,7 @@ fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
 /// A crash, a change of leader or an outage that hits the node that has just taken a step.
 fn interruption(at: Time, step: Sign, shape: &Shape, prng: &mut Prng) -> Fault {
     let (down, time) = (prng.below(3 * SECOND), 4 * SECOND + prng.below(2 * SECOND));
-    let (whom, cut, mailbox) = (Whom::Nodes, Cut::Both, TIERING);
+    let (peers, cut, mailbox) = (Peers::Nodes, Cut::Both, TIERING);
     let kind = match prng.below(8) {
         0 | 1 => Kind::Kill {
             down,
@@ -163,7 +163,7 @@ fn interruption(at: Time, step: Sign, shape: &Shape, prng: &mut Prng) -> Fault {
         3 => Kind::Restart { down },
         // The old leader continues its work after another broker has taken over.
         4 => Kind::Pause { time },
-        5 => Kind::Isolate { whom, cut, time },
+        5 => Kind::Isolate { peers, cut, time },
         6 => Kind::Stall { mailbox, time },
         _ => store_fault(prng),
     };

@@ -7,7 +7,7 @@ mod tiered;
 
 use std::ops::Range;
 
-use milena_sim::plan::{Cut, Fault, Kind, MILLI, Pick, Plan, SECOND, Whom};
+use milena_sim::plan::{Cut, Fault, Kind, MILLI, Pick, Plan, SECOND, Peers};
 use milena_sim::{Outcome, Transcript, run};
 
 const SEEDS: Range<u64> = 1..9;
@@ -148,7 +148,7 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
             let at = (5 + round * 12) * SECOND;
             // The controller cannot be reached, so no future replica takes over before its directory fails.
             let alone = Kind::Isolate {
-                whom: Whom::Nodes,
+                peers: Peers::Nodes,
                 cut: Cut::Both,
                 time: 2 * SECOND,
             };

@@ -48,22 +48,7 @@ const NAMES: &[(&str, &str)] = &[
 ];
 
 /// Banned words and names that are tolerated until their last use is renamed. The list may only shrink.
-const EXCEPTIONS: &[&str] = &[
-    "room",
-    "rooms",
-    "standing",
-    "duties",
-    "duty",
-    "anew",
-    "mend",
-    "mended",
-    "mends",
-    "nobody",
-    "somebody",
-    "whoever",
-    "whom",
-    "most",
-];
+const EXCEPTIONS: &[&str] = &[];
 
 static BANNED: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {
     let pairs = |&(words, replacement): &(&'static [&str], &'static str)| {

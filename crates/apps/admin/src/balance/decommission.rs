@@ -30,7 +30,7 @@ const DELETION_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// How far the decommission of a broker has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct DecommissionStatus {
     pub is_registered: bool,
     pub is_running: bool,
     /// Only a running broker reports its cordon.
@@ -43,8 +43,8 @@ pub struct Standing {
     pub is_unchecked: bool,
 }
 
-impl Standing {
-    pub fn of(state: &State, broker: i32) -> Result<Standing, Failure> {
+impl DecommissionStatus {
+    pub fn of(state: &State, broker: i32) -> Result<DecommissionStatus, Failure> {
         let registered = state.snapshot.brokers.get(&broker);
         let is_adding = |key, replicas: &[i32]| {
             let partition = state.snapshot.partition(key);
@@ -58,7 +58,7 @@ impl Standing {
             .filter(|(key, ongoing)| is_adding(*key, &ongoing.replicas))
             .count();
         let is_unlisted = runs_unlisted(state, broker);
-        Ok(Standing {
+        Ok(DecommissionStatus {
             is_registered: registered.is_some(),
             is_running: state.snapshot.is_live(broker) || is_unlisted,
             is_cordoned: registered.is_some_and(is_draining),
@@ -186,11 +186,11 @@ fn check_quorum(state: &State, node: i32) -> Result<(), Failure> {
 
 /// Plans the drain, or names what makes the decommission impossible. It changes nothing.
 pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Proposal, Failure> {
-    let standing = Standing::of(state, broker)?;
+    let status = DecommissionStatus::of(state, broker)?;
     if runs_unlisted(state, broker) {
         return Err(Failure::NotListed(broker));
     }
-    if !standing.is_registered && standing.replicas == 0 && state.snapshot.lists_fenced_brokers {
+    if !status.is_registered && status.replicas == 0 && state.snapshot.lists_fenced_brokers {
         return Err(Impossible::UnknownBroker(BrokerId(broker)).into());
     }
     check_quorum(state, broker)?;
@@ -198,7 +198,7 @@ pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Propos
         return Err(Failure::LastBroker(broker));
     }
     let mut proposal = propose(state, &Goal::Drain(broker), throttle)?;
-    if !proposal.estimated_time.is_zero() && standing.is_running {
+    if !proposal.estimated_time.is_zero() && status.is_running {
         proposal.estimated_time += CONFIRMATION_TIME;
     }
     let cordon = state
@@ -209,7 +209,7 @@ pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Propos
     if state.snapshot.feature("metadata.version") < CORDONS_SINCE {
         let note = "This metadata.version has no cordons. New topics can use the broker until it has stopped, and are moved away again.";
         proposal.notes.push(note.into());
-    } else if let Some(dirs) = cordon.filter(|dirs| !dirs.is_empty() && !standing.is_cordoned) {
+    } else if let Some(dirs) = cordon.filter(|dirs| !dirs.is_empty() && !status.is_cordoned) {
         proposal.notes.push(format!(
             "{CORDON}={dirs} is replaced by *. Set it again if you cancel the decommission."
         ));
@@ -309,13 +309,13 @@ impl Removal {
         state: &State,
         report: &mut dyn FnMut(Event),
     ) -> Result<bool, Failure> {
-        let (id, standing) = (self.broker, Standing::of(state, self.broker)?);
+        let (id, status) = (self.broker, DecommissionStatus::of(state, self.broker)?);
         let reachable = state
             .snapshot
             .brokers
             .get(&id)
             .filter(|broker| broker.log_dirs.is_ok() && broker.configs.is_ok());
-        if standing.is_cordoned {
+        if status.is_cordoned {
             self.done.insert(Step::SeeCordon);
         } else if let Some(broker) = reachable {
             if self.done.contains(&Step::SeeCordon) {
@@ -326,7 +326,7 @@ impl Removal {
                 return self.complete(Step::SetCordon);
             }
         }
-        if standing.replicas > 0 || !self.done.contains(&Step::Drain) {
+        if status.replicas > 0 || !self.done.contains(&Step::Drain) {
             if self.done.remove(&Step::Announce) {
                 report(Event::Note(format!(
                     "Broker {id} has received new replicas. Do not stop it yet."
@@ -350,7 +350,7 @@ impl Removal {
             report(Event::RemovedFromQuorum(id));
             return self.complete(Step::LeaveQuorum);
         }
-        if let Some(topic) = standing
+        if let Some(topic) = status
             .hidden_topic
             .filter(|_| !self.done.contains(&Step::Announce))
         {
@@ -367,7 +367,7 @@ impl Removal {
             let what = format!("the log directories of broker {id}");
             return Err(Failure::incomplete(what, error));
         }
-        self.finish(client, standing.is_running, report).await
+        self.finish(client, status.is_running, report).await
     }
 
     /// The steps for a broker that has no replica and no vote.

@@ -6,7 +6,7 @@ use milena_protocol::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::admission::{self, Admission, Verdict};
 use super::automatic::{Decision, Mode, Settings, decide, reason_to_yield};
-use super::decommission::{self, Standing};
+use super::decommission::{self, DecommissionStatus};
 use super::marks::{self, Marks, Owner};
 use super::status::Sizes;
 use super::*;
@@ -297,7 +297,7 @@ fn an_impossible_decommission_is_refused() {
 #[test]
 fn a_broker_with_a_replica_that_the_metadata_does_not_show_is_not_safe_to_stop() {
     let is_safe =
-        |snapshot: &Snapshot| Standing::of(&state(snapshot), 3).unwrap().is_safe_to_stop();
+        |snapshot: &Snapshot| DecommissionStatus::of(&state(snapshot), 3).unwrap().is_safe_to_stop();
     let mut snapshot = cluster(3, &[&[1, 2]]);
     assert!(is_safe(&snapshot));
     let mut hidden = snapshot.clone();
@@ -468,7 +468,7 @@ fn an_unlisted_broker_counts_as_running_while_it_fetches_metadata() {
                 ..Default::default()
             });
         let state = state(&snapshot);
-        assert_eq!(Standing::of(&state, 3).unwrap().is_running, is_running);
+        assert_eq!(DecommissionStatus::of(&state, 3).unwrap().is_running, is_running);
         let checked = decommission::check(&state, 3, None);
         assert_eq!(matches!(checked, Err(Failure::NotListed(3))), is_running);
     }

@@ -63,8 +63,8 @@ impl Consumer {
         }
         let topics = self.subscribed_names();
         let reported = self.group().heartbeat.reported.as_ref();
-        let subscribes_anew = reported.is_some_and(|reported| reported.topics != topics);
-        if subscribes_anew || now >= self.group().next_heartbeat {
+        let has_subscription_changed = reported.is_some_and(|reported| reported.topics != topics);
+        if has_subscription_changed || now >= self.group().next_heartbeat {
             self.send_group_heartbeat(topics).await?;
         }
         Ok(None)

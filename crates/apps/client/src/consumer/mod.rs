@@ -202,17 +202,17 @@ impl Consumer {
         }
     }
 
-    /// Like Kafka's `poll`: returns buffered records, limited by `most`, `max.poll.records` and about 32 MiB. If there
+    /// Like Kafka's `poll`: returns buffered records, limited by `max`, `max.poll.records` and about 32 MiB. If there
     /// are none, it waits for some and returns an empty list on timeout.
     pub async fn poll(
         &mut self,
         within: Duration,
-        most: usize,
+        max: usize,
     ) -> Result<Vec<ConsumerRecord>, Error> {
         let begun = Instant::now();
-        let most = most.min(self.config.poll_records_max);
+        let max = max.min(self.config.poll_records_max);
         let (mut records, mut bytes) = (Vec::new(), 0);
-        while records.len() < most && bytes < PART_BYTES {
+        while records.len() < max && bytes < PART_BYTES {
             let until = if records.is_empty() {
                 begun + within
             } else {

@@ -57,8 +57,8 @@ impl QueuedBatch {
 
     /// Whether a record fits. The first one always does.
     pub fn takes(&self, record: &Record, batch_bytes: usize) -> bool {
-        let room = || self.size() + record.bytes_max() <= batch_bytes;
-        !self.full && self.builder.is_some() && (self.records.is_empty() || room())
+        let fits = || self.size() + record.bytes_max() <= batch_bytes;
+        !self.full && self.builder.is_some() && (self.records.is_empty() || fits())
     }
 
     pub fn append(&mut self, record: &Record) -> Result<(), Error> {

@@ -225,7 +225,7 @@ impl Producer {
             ));
         }
         self.wait_for_metadata(&record.topic).await?;
-        self.wait_for_room(bytes).await?;
+        self.wait_for_memory(bytes).await?;
         let partition = self.partition_of(&record, bytes)?;
         self.check_transaction(&record.topic, partition)?;
         let queue = self
@@ -328,7 +328,7 @@ impl Producer {
         Ok(partitioner.without_key(topic, &available, bytes, batch_bytes, random))
     }
 
-    async fn wait_for_room(&mut self, bytes: usize) -> Result<(), Error> {
+    async fn wait_for_memory(&mut self, bytes: usize) -> Result<(), Error> {
         let deadline = Instant::now() + self.config.block_max;
         while self.queued_bytes() + bytes > self.config.buffer_bytes_max {
             if Instant::now() >= deadline || self.queues.is_empty() {

@@ -155,8 +155,8 @@ impl ShareConsumer {
     }
 
     fn hand_out(&mut self) -> Vec<Delivery> {
-        let most = self.ready.len().min(self.config.poll_records_max as usize);
-        let given: Vec<Delivery> = self.ready.drain(..most).collect();
+        let max = self.ready.len().min(self.config.poll_records_max as usize);
+        let given: Vec<Delivery> = self.ready.drain(..max).collect();
         let keys = given.iter().map(|one| (one.part, one.record.offset));
         self.held.extend(keys.zip(given.iter().cloned()));
         self.figures.records += given.len() as u64;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use maud::{Markup, html};
-use milena_admin::balance::decommission::{self, Standing};
+use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{
     BrokerChange, Failure, Goal, Proposal, State, Status, Transfer, is_draining, name, propose,
 };
@@ -130,8 +130,8 @@ fn decommissions(state: &State, chosen: Option<i32>) -> Markup {
         .filter(|broker| is_draining(broker) || chosen == Some(broker.id));
     html! {
         @for broker in shown {
-            @match Standing::of(state, broker.id) {
-                Ok(standing) => p { (standing.describe(broker.id)) },
+            @match DecommissionStatus::of(state, broker.id) {
+                Ok(status) => p { (status.describe(broker.id)) },
                 Err(failure) => p { "The state of broker " (broker.id) " is unknown: " (failure) "." },
             }
         }

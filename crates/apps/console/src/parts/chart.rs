@@ -9,10 +9,10 @@ const HEIGHT_MIN: f64 = 2.0;
 
 /// `values` are pairs of minutes ago and value. `format` writes a value with its unit.
 pub fn last_hour(title: &str, values: &[(i16, i64)], format: fn(i64) -> String) -> Markup {
-    let most = values.iter().map(|(_, value)| *value).max().unwrap_or(0);
-    let summary = format!("{title}: peak {}", format(most));
+    let peak = values.iter().map(|(_, value)| *value).max().unwrap_or(0);
+    let summary = format!("{title}: peak {}", format(peak));
     let height = |value: i64| {
-        (HEIGHT * value as f64 / most.max(1) as f64)
+        (HEIGHT * value as f64 / peak.max(1) as f64)
             .round()
             .max(HEIGHT_MIN)
     };

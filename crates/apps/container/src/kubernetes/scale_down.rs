@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use milena_admin::balance::decommission::{self, Standing};
+use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{Event, Failure, State, name};
 use milena_admin::configs::{Change, Resource, alter_one};
 use milena_admin::snapshot::ReplicaState;
@@ -149,7 +149,7 @@ async fn drain(
 fn not_removable(state: &State, ids: &BTreeSet<i32>) -> Result<Vec<i32>, Failure> {
     let mut pending = Vec::new();
     for id in ids {
-        let broker = Standing::of(state, *id)?;
+        let broker = DecommissionStatus::of(state, *id)?;
         let is_known = broker.is_registered || broker.is_running || broker.replicas > 0;
         if is_known && (!broker.is_safe_to_stop() || broker.is_running && !broker.is_cordoned) {
             pending.push(*id);
@@ -165,11 +165,11 @@ pub async fn decommission_if_known(
     throttle: Option<u64>,
     waits_for_stop: bool,
 ) -> Result<(), Failure> {
-    let standing = Standing::of(&State::fetch(client).await?, id)?;
-    if !standing.is_registered && standing.replicas == 0 {
+    let status = DecommissionStatus::of(&State::fetch(client).await?, id)?;
+    if !status.is_registered && status.replicas == 0 {
         return Ok(());
     }
-    log(standing.describe(id));
+    log(status.describe(id));
     let mut progress_due = Instant::now();
     let report = &mut |event| match event {
         Event::Progress(done) if done.moves > 0 && Instant::now() >= progress_due => {

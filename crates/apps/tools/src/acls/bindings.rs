@@ -211,12 +211,12 @@ fn entries(options: &Options, operations: &[AclOperation]) -> Result<BTreeSet<En
         ("deny-principal", "deny-host", Permission::Deny),
     ];
     let mut found = BTreeSet::new();
-    for (whom, from, permission) in sides {
+    for (principal_flag, from, permission) in sides {
         let mut hosts: Vec<&str> = options.values(from).into_iter().map(str::trim).collect();
         if hosts.is_empty() {
             hosts.push(WILDCARD);
         }
-        for principal in principals(options, whom)? {
+        for principal in principals(options, principal_flag)? {
             for host in &hosts {
                 found.extend(operations.iter().map(|operation| Entry {
                     principal: principal.clone(),

@@ -1,7 +1,7 @@
 //! The output of `milena balance` and `milena decommission` for scripts. Each object is one line and has a `type`.
 
 use milena_admin::TopicPartition;
-use milena_admin::balance::decommission::Standing;
+use milena_admin::balance::decommission::DecommissionStatus;
 use milena_admin::balance::{Cancelled, Event, Failure, Load, Proposal, Status};
 use milena_base::BrokerId;
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ pub fn proposal(proposal: &Proposal) -> String {
     }))
 }
 
-pub fn status(status: &Status, standing: Option<&(i32, Standing)>) -> String {
+pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>) -> String {
     let moves = status.transfers.iter().map(|transfer| {
         json!({
             "topic": transfer.partition.0, "partition": transfer.partition.1,
@@ -73,11 +73,11 @@ pub fn status(status: &Status, standing: Option<&(i32, Standing)>) -> String {
         "idle_throttles": status.has_idle_throttles,
         "mode": status.mode,
     });
-    if let Some((id, standing)) = standing {
+    if let Some((id, broker_status)) = broker_status {
         object["broker"] = json!({
-            "id": id, "registered": standing.is_registered, "running": standing.is_running,
-            "cordoned": standing.is_cordoned, "replicas": standing.replicas, "voter": standing.is_voter,
-            "hidden_topic": standing.hidden_topic, "safe_to_stop": standing.is_safe_to_stop(),
+            "id": id, "registered": broker_status.is_registered, "running": broker_status.is_running,
+            "cordoned": broker_status.is_cordoned, "replicas": broker_status.replicas, "voter": broker_status.is_voter,
+            "hidden_topic": broker_status.hidden_topic, "safe_to_stop": broker_status.is_safe_to_stop(),
         });
     }
     line(object)

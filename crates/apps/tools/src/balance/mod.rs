@@ -6,7 +6,7 @@ mod text;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use milena_admin::balance::decommission::{self, Standing};
+use milena_admin::balance::decommission::{self, DecommissionStatus};
 use milena_admin::balance::{self, Cancelled, Event, Failure, Goal, Proposal, State, Status};
 use milena_client::Client;
 
@@ -223,19 +223,19 @@ impl Command {
         let state = State::fetch(client).await?;
         if self.action == Action::Status {
             let mut status = Status::of(&state);
-            let mut standing = None;
+            let mut broker_status = None;
             if let Goal::Drain(broker) = self.goal {
                 status
                     .transfers
                     .retain(|transfer| transfer.removing.contains(&broker));
-                standing = Some((broker, Standing::of(&state, broker)?));
+                broker_status = Some((broker, DecommissionStatus::of(&state, broker)?));
             }
             let print = if self.is_json {
                 json::status
             } else {
                 text::status
             };
-            out(print(&status, standing.as_ref()));
+            out(print(&status, broker_status.as_ref()));
         } else if self.is_json {
             out(json::proposal(&self.propose(&state)?));
         } else {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use milena_admin::TopicPartition;
-use milena_admin::balance::decommission::Standing;
+use milena_admin::balance::decommission::DecommissionStatus;
 use milena_admin::balance::{
     BrokerChange, Cancelled, Event, Progress, Proposal, Status, Transfer, name,
 };
@@ -120,7 +120,7 @@ fn transfer(transfer: &Transfer) -> Vec<String> {
     ]
 }
 
-pub fn status(status: &Status, standing: Option<&(i32, Standing)>) -> String {
+pub fn status(status: &Status, broker_status: Option<&(i32, DecommissionStatus)>) -> String {
     let mut text = if status.transfers.is_empty() {
         "No moves are in progress.\n".to_owned()
     } else {
@@ -154,7 +154,7 @@ pub fn status(status: &Status, standing: Option<&(i32, Standing)>) -> String {
             .iter()
             .map(|mode| format!("balancer.mode is {mode}.")),
     );
-    sentences.extend(standing.map(|(broker, standing)| standing.describe(*broker)));
+    sentences.extend(broker_status.map(|(broker, broker_status)| broker_status.describe(*broker)));
     text += &lines(sentences);
     text
 }

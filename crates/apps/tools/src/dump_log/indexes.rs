@@ -168,8 +168,8 @@ fn check_time(
     findings: &mut Findings,
 ) -> Result<(), String> {
     let (offset, time) = (entry.offset(base).0, entry.timestamp.0);
-    let at_most = offsets.partition_point(|other| other.offset(base).0 <= offset);
-    let position = at_most.checked_sub(1).map_or(0, |at| offsets[at].position);
+    let upper_bound = offsets.partition_point(|other| other.offset(base).0 <= offset);
+    let position = upper_bound.checked_sub(1).map_or(0, |at| offsets[at].position);
     let mut batches = Batches::open(log, position.into(), u64::MAX)?;
     let found = loop {
         match batches.next().map_err(|reason| with_path(log, reason))? {

@@ -128,8 +128,8 @@ impl Shell {
     pub fn table(&self, names: &[String]) -> String {
         let fits = |lines: &usize| {
             let widths = names.chunks(*lines).map(|column| width(column) + GAP);
-            let room = self.columns.unwrap_or_default();
-            widths.sum::<usize>() <= room
+            let width_max = self.columns.unwrap_or_default();
+            widths.sum::<usize>() <= width_max
         };
         let all = names.len();
         let mut by_columns = (1..=all).rev().map(|columns| all.div_ceil(columns));
@@ -140,8 +140,8 @@ impl Shell {
             for (at, column) in columns.iter().enumerate() {
                 let Some(name) = column.get(line) else { break };
                 let last = at + 1 == columns.len();
-                let room = if last { 0 } else { width(column) + GAP };
-                let _ = write!(text, "{name:<room$}");
+                let padded_width = if last { 0 } else { width(column) + GAP };
+                let _ = write!(text, "{name:<padded_width$}");
             }
             text.push('\n');
         }

@@ -282,9 +282,9 @@ async fn measure(
         "Avg latency: {:.4} ms\n",
         total_ms / shape.count as f64
     ));
-    let [half, most, nearly_all] = [0.5, 0.99, 0.999].map(|p| percentile(&latencies_ms, p));
+    let [half, p99, nearly_all] = [0.5, 0.99, 0.999].map(|p| percentile(&latencies_ms, p));
     out(format_args!(
-        "Percentiles: 50th = {half}, 99th = {most}, 99.9th = {nearly_all}\n"
+        "Percentiles: 50th = {half}, 99th = {p99}, 99.9th = {nearly_all}\n"
     ));
     Ok(())
 }

@@ -169,9 +169,9 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
     let mut left = plan.count;
     let mut stopped = false;
     while left > 0 && !stopped {
-        let most = usize::try_from(left).unwrap_or(usize::MAX);
+        let records_max = usize::try_from(left).unwrap_or(usize::MAX);
         let batch = {
-            let mut polling = pin!(consumer.poll(Duration::from_millis(100), most));
+            let mut polling = pin!(consumer.poll(Duration::from_millis(100), records_max));
             let ended = tokio::select! {
                 batch = &mut polling => Some(batch),
                 _ = interrupt.recv() => None,

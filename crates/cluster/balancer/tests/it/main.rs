@@ -382,7 +382,7 @@ fn a_partition_that_cannot_move_is_skipped_and_the_others_move() {
         Vec::from_iter(partial.skipped.values())[..],
         [
             Impossible::NoLeader { .. },
-            Impossible::NoRoom { .. },
+            Impossible::NoCapacity { .. },
             Impossible::TooFewBrokers { .. }
         ]
     ));
@@ -463,7 +463,7 @@ fn an_impossible_request_names_its_obstacle() {
     cluster.brokers[3].capacity_bytes = Some(MIB);
     assert!(matches!(
         refusal(&cluster, drain(&[0])),
-        Impossible::NoRoom { .. }
+        Impossible::NoCapacity { .. }
     ));
     cluster.brokers[3].capacity_bytes = None;
     cluster.topics[0].partitions[0].leader = None;

@@ -201,10 +201,10 @@ impl Harness {
             let broker = image.cluster.broker(*replica);
             let online = broker.zip(before.directory(*replica));
             if online.is_some_and(|(b, directory)| b.is_active() && b.has_online_dir(directory)) {
-                let (most, other) = (self.log_end(change.leader, id), self.log_end(*replica, id));
+                let (elected, other) = (self.log_end(change.leader, id), self.log_end(*replica, id));
                 assert!(
-                    (most.epoch, most.offset) >= (other.epoch, other.offset)
-                        || most.start_offset >= other.offset,
+                    (elected.epoch, elected.offset) >= (other.epoch, other.offset)
+                        || elected.start_offset >= other.offset,
                     "{replica} has more than {change:?}: {before:?}"
                 );
             }

@@ -162,7 +162,7 @@ impl<'a> Builder<'a> {
         }
         let mut moved = 0;
         while !loads.is_balanced() {
-            let Some(partition) = loads.take_from_most(&mut owned, &self.sizes) else {
+            let Some(partition) = loads.take_from_most_loaded(&mut owned, &self.sizes) else {
                 break;
             };
             let least = loads.next_least(&self.sizes);
@@ -251,7 +251,7 @@ impl Loads {
         self.members[self.next_least - 1]
     }
 
-    fn next_most(&mut self, sizes: &[usize]) -> Option<usize> {
+    fn next_most_loaded(&mut self, sizes: &[usize]) -> Option<usize> {
         if self.next_most < self.most_start as i64 {
             if self.most_end <= self.most_start && self.most_start > 0 {
                 self.most_size = self.size(self.most_start - 1, sizes);
@@ -269,22 +269,22 @@ impl Loads {
     }
 
     /// Takes a partition from the most loaded member that has any of this topic.
-    fn take_from_most(
+    fn take_from_most_loaded(
         &mut self,
         owned: &mut BTreeMap<usize, Vec<usize>>,
         sizes: &[usize],
     ) -> Option<usize> {
         loop {
-            let most = self.next_most(sizes)?;
-            match owned.get_mut(&most).and_then(Vec::pop) {
+            let most_loaded = self.next_most_loaded(sizes)?;
+            match owned.get_mut(&most_loaded).and_then(Vec::pop) {
                 Some(partition) => return Some(partition),
-                None => self.exclude_most(),
+                None => self.exclude_most_loaded(),
             }
         }
     }
 
     /// Skips the member that was returned last, because it has no partition of this topic.
-    fn exclude_most(&mut self) {
+    fn exclude_most_loaded(&mut self) {
         let at = usize::try_from(self.next_most + 1).unwrap_or(0);
         self.members.swap(at, self.most_end - 1);
         self.most_end -= 1;

@@ -121,7 +121,7 @@ impl ClassicGroup {
         group.protocol_type = Some(value.protocol_type).filter(|kind| !kind.is_empty());
         group.protocol_name = value.protocol;
         for member in value.members {
-            group.make_room_for(&member);
+            group.remove_duplicates_of(&member);
             group.add(Member::from_record(member, group.protocol_name.as_ref()));
         }
         group.leader = value
@@ -136,7 +136,7 @@ impl ClassicGroup {
     }
 
     /// A record that names a member or an instance twice is invalid; the last entry wins.
-    fn make_room_for(&mut self, member: &MemberMetadata) {
+    fn remove_duplicates_of(&mut self, member: &MemberMetadata) {
         self.remove(&member.member_id);
         let instance_id = member.group_instance_id.as_ref();
         if let Some(other) = instance_id
@@ -288,8 +288,8 @@ impl ClassicGroup {
         instance_id: Option<&Str>,
         generation: i32,
     ) -> Result<(), ErrorCode> {
-        let names_nobody = generation < 0 && member_id.is_empty() && instance_id.is_none();
-        if names_nobody || (generation < 0 && self.state == ClassicState::Empty) {
+        let is_anonymous = generation < 0 && member_id.is_empty() && instance_id.is_none();
+        if is_anonymous || (generation < 0 && self.state == ClassicState::Empty) {
             return Ok(());
         }
         self.validate_member(member_id, instance_id)?;
@@ -327,13 +327,13 @@ impl ClassicGroup {
             let vote = member.vote(|name| self.is_candidate(name))?;
             *votes.entry(vote).or_default() += 1;
         }
-        let most = votes.values().max()?;
+        let max_votes = votes.values().max()?;
         let leader = self
             .leader
             .as_ref()
             .and_then(|leader| self.members.get(leader));
-        let liked = leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(most)));
-        let first = votes.iter().find(|(_, count)| *count == most);
+        let liked = leader.and_then(|leader| leader.vote(|name| votes.get(name) == Some(max_votes)));
+        let first = votes.iter().find(|(_, count)| *count == max_votes);
         liked.or(first.map(|(name, _)| *name)).cloned()
     }
 

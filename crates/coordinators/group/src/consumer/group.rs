@@ -532,8 +532,8 @@ impl ConsumerGroup {
 
 /// The first entry with the highest count.
 fn preferred(counts: &[(Str, usize)]) -> Option<Str> {
-    let most = counts.iter().map(|(_, count)| *count).max()?;
-    let first = counts.iter().find(|(_, count)| *count == most);
+    let max = counts.iter().map(|(_, count)| *count).max()?;
+    let first = counts.iter().find(|(_, count)| *count == max);
     first.map(|(name, _)| name.clone())
 }
 

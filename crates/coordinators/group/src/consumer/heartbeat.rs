@@ -15,7 +15,7 @@ use crate::consumer::reconcile::Reconciling;
 use crate::consumer::target::{Targeting, is_homogeneous};
 use crate::consumer::{After, ConsumerGroups, Refusal, Resolve, Write};
 pub(crate) use crate::kind::JOIN_EPOCH;
-use crate::kind::{check_room, instance_in_use, unknown_member, wrong_epoch, wrong_instance};
+use crate::kind::{check_group_size, instance_in_use, unknown_member, wrong_epoch, wrong_instance};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
@@ -56,7 +56,7 @@ impl ConsumerGroups {
     ) -> Result<(ConsumerMember, ConsumerMember), Refusal> {
         let joins = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_ref();
-        self.check_room(&change.group, &request.member_id, instance_id)?;
+        self.check_group_size(&change.group, &request.member_id, instance_id)?;
         let member_id = if request.member_id.is_empty() {
             Str::from(Uuid::random(context.prng).to_string())
         } else {
@@ -114,7 +114,7 @@ impl ConsumerGroups {
         }
     }
 
-    pub(crate) fn check_room(
+    pub(crate) fn check_group_size(
         &self,
         group: &ConsumerGroup,
         member_id: &str,
@@ -123,7 +123,7 @@ impl ConsumerGroups {
         let returns = instance_id.is_some_and(|id| group.static_members.contains_key(id));
         let is_known = returns || group.member(member_id).is_some();
         let max = self.config.consumer.members_max;
-        check_room("consumer", group.members.len(), max, is_known)
+        check_group_size("consumer", group.members.len(), max, is_known)
     }
 
     /// Writes the records for a member's change and bumps the group epoch if necessary.

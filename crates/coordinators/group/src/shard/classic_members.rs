@@ -64,7 +64,7 @@ impl GroupShard {
             request.member_id.detached()
         };
         self.consumer
-            .check_room(&change.group, &member_id, instance_id)
+            .check_group_size(&change.group, &member_id, instance_id)
             .map_err(refused)?;
         if !supports(&change.group, request) {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));

@@ -11,7 +11,7 @@ use milena_protocol::{
 };
 
 use crate::assignor::Partitions;
-use crate::kind::{Refusal, check_room, unknown_member, wrong_epoch};
+use crate::kind::{Refusal, check_group_size, unknown_member, wrong_epoch};
 use crate::record::{GroupRecord, ShareAssignment, ShareGroupRecord, to_topics};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
@@ -30,7 +30,7 @@ impl ShareGroups {
         request: &ShareGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
     ) -> Result<(Write, ShareGroupHeartbeatResponse), Refusal> {
-        self.check_room(group, &request.member_id)?;
+        self.check_group_size(group, &request.member_id)?;
         let old = member(group, request)?;
         check_epoch(&old, request.member_epoch)?;
         let mut new = updated_member(&old, context, request);
@@ -115,10 +115,10 @@ impl ShareGroups {
         }
     }
 
-    fn check_room(&self, group: &ShareGroup, member_id: &str) -> Result<(), Refusal> {
+    fn check_group_size(&self, group: &ShareGroup, member_id: &str) -> Result<(), Refusal> {
         let is_known = group.members.contains_key(member_id);
         let max = self.config.share.members_max;
-        check_room("share", group.members.len(), max, is_known)
+        check_group_size("share", group.members.len(), max, is_known)
     }
 
     /// Bumps the group epoch when subscriptions or topics change, or when new partitions have been initialized.

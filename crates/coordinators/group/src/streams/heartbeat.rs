@@ -16,7 +16,7 @@ use milena_protocol::{
 
 use crate::config::StreamsGroupSettings;
 use crate::kind::{
-    Refusal, check_room, instance_in_use, refuse, unknown_member, wrong_epoch, wrong_instance,
+    Refusal, check_group_size, instance_in_use, refuse, unknown_member, wrong_epoch, wrong_instance,
 };
 use crate::record::{StreamsRecord, TargetTasks, Task, to_lists};
 use crate::streams::configure::{Configured, configure};
@@ -90,7 +90,7 @@ impl StreamsGroups {
     ) -> Result<(Write, StreamsHeartbeat), Refusal> {
         let joins = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_deref();
-        self.check_room(&change.group, &request.member_id, instance_id)?;
+        self.check_group_size(&change.group, &request.member_id, instance_id)?;
         let (old, replaced) = match instance_id {
             None => (
                 dynamic_member(&change.group, &request.member_id, joins)?,
@@ -126,7 +126,7 @@ impl StreamsGroups {
         Ok((Write::new(beat.change.records), response))
     }
 
-    fn check_room(
+    fn check_group_size(
         &self,
         group: &StreamsGroup,
         member_id: &str,
@@ -135,7 +135,7 @@ impl StreamsGroups {
         let returns = instance_id.is_some_and(|id| group.static_members.contains_key(id));
         let is_known = returns || group.members.contains_key(member_id);
         let max = self.config.streams.members_max;
-        check_room("streams", group.members.len(), max, is_known)
+        check_group_size("streams", group.members.len(), max, is_known)
     }
 
     /// Refreshes the topology's topic metadata if it may be stale. Returns whether it changed.

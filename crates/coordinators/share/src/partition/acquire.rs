@@ -80,7 +80,7 @@ impl Deliveries {
         self.expire(rules, now);
         match self.first_ready() {
             Some(ready) => (self.capacity(ready, false, rules) > 0).then_some(ready),
-            None => (self.room(rules) > 0).then_some(self.end()),
+            None => (self.free_capacity(rules) > 0).then_some(self.end()),
         }
     }
 
@@ -97,7 +97,7 @@ impl Deliveries {
     }
 
     /// How many records beyond the window may be delivered.
-    fn room(&self, rules: &DeliveryRules) -> i64 {
+    fn free_capacity(&self, rules: &DeliveryRules) -> i64 {
         let window = self.end() - self.start();
         let in_flight = if rules.delays.is_off() {
             window
@@ -119,10 +119,10 @@ impl Deliveries {
     ) -> Acquisition {
         // Check this before locks expire and free capacity: if the partition was full, `hold_back` has ignored the
         // records beyond the in-flight window.
-        let has_room = self.room(rules) > 0;
+        let has_capacity = self.free_capacity(rules) > 0;
         self.expire(rules, now);
         let mut acquisition = Acquisition {
-            may_extend: has_room,
+            may_extend: has_capacity,
             ..Acquisition::default()
         };
         let mut next = from.max(self.start());
@@ -156,7 +156,7 @@ impl Deliveries {
     /// Delays a record that was never delivered. This applies only once, so the record is delivered when `wait` is
     /// over.
     pub fn delay(&mut self, offset: i64, wait: Duration, rules: &DeliveryRules, now: Now) {
-        let is_out_of_reach = offset >= self.end() && self.room(rules) <= 0;
+        let is_out_of_reach = offset >= self.end() && self.free_capacity(rules) <= 0;
         if offset < self.start() || wait.is_zero() || is_out_of_reach {
             return;
         }
@@ -261,15 +261,15 @@ impl Deliveries {
             _ => None,
         });
         let mut ready: Vec<_> = ready.collect();
-        let room = self.room(rules);
+        let free = self.free_capacity(rules);
         let begins = self.end().max(first);
-        if begins <= last && room > 0 {
-            let most = if request.is_strict {
-                room.min(request.records_max)
+        if begins <= last && free > 0 {
+            let max = if request.is_strict {
+                free.min(request.records_max)
             } else {
                 i64::MAX
             };
-            let range_end = last.min(begins.saturating_add(most - 1));
+            let range_end = last.min(begins.saturating_add(max - 1));
             self.extend_to(begins - 1);
             match ready
                 .last_mut()

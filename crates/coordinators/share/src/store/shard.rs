@@ -151,15 +151,15 @@ impl ShareShard {
         };
         let mut old: Vec<_> = self.states.iter().filter(is_old).collect();
         // If the topic refuses the runtime's batches as too large, write only what fits into one, oldest first.
-        let mut room = self.shared.cluster.message_bytes_max();
-        if room < Options::default().batch_bytes_max {
+        let mut remaining = self.shared.cluster.message_bytes_max();
+        if remaining < Options::default().batch_bytes_max {
             old.sort_by_key(|(_, state)| state.snapshot_at);
         } else {
-            room = usize::MAX;
+            remaining = usize::MAX;
         }
         let snapshots = old.into_iter().filter_map(|(of, state)| {
             let snapshot = self.snapshot_of(of, state, now_ms)?;
-            room = room.checked_sub(snapshot.bytes(&of.group))?;
+            remaining = remaining.checked_sub(snapshot.bytes(&of.group))?;
             Some((of.clone(), snapshot))
         });
         let snapshots: BTreeMap<_, _> = snapshots.collect();

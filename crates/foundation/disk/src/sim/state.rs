@@ -176,9 +176,9 @@ impl MachineState {
             return Ok(len);
         }
         let content = &self.tree.file(id)?.now;
-        let room = self.free() / super::content::PAGE;
+        let free_pages = self.free() / super::content::PAGE;
         let mut fits = len;
-        while content.pages_missing(position, fits) > room {
+        while content.pages_missing(position, fits) > free_pages {
             let last_page = (position + fits - 1) / super::content::PAGE;
             fits = (last_page * super::content::PAGE).saturating_sub(position);
         }

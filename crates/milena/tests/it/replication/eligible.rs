@@ -67,9 +67,9 @@ impl Brokers {
 }
 
 /// The leader, the ISR, the eligible leader replicas, and the last known eligible leader replicas.
-type Standing = (i32, Vec<i32>, Vec<i32>, Vec<i32>);
+type PartitionState = (i32, Vec<i32>, Vec<i32>, Vec<i32>);
 
-fn standing(client: &Client) -> Option<Standing> {
+fn partition_state(client: &Client) -> Option<PartitionState> {
     let request = DescribeTopicPartitionsRequest {
         topics: vec![TopicRequest { name: TOPIC.into() }],
         response_partition_limit: 10,
@@ -88,11 +88,11 @@ fn standing(client: &Client) -> Option<Standing> {
 }
 
 fn comes_to(client: &Client, expected: (i32, &[i32], &[i32], &[i32])) {
-    let expected: Standing = (expected.0, expected.1.into(), expected.2.into(), expected.3.into());
+    let expected: PartitionState = (expected.0, expected.1.into(), expected.2.into(), expected.3.into());
     let mut last = None;
     let found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         until("the partition's replicas", || {
-            last = standing(client);
+            last = partition_state(client);
             (last.as_ref() == Some(&expected)).then_some(())
         })
     }));

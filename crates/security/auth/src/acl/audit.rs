@@ -4,7 +4,7 @@
 use std::fmt::{self, Write as _};
 
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
-use milena_base::{Instant, LogLimit, NoRoom};
+use milena_base::{Instant, LogLimit, WhenFull};
 use milena_protocol::AccessControlEntryRecord;
 
 use crate::authorizer::AccessRequest;
@@ -27,7 +27,7 @@ pub(super) struct Audit {
 impl Default for Audit {
     fn default() -> Audit {
         Audit {
-            recent: LogLimit::new(REMEMBERED_MAX, NoRoom::Log),
+            recent: LogLimit::new(REMEMBERED_MAX, WhenFull::Log),
         }
     }
 }

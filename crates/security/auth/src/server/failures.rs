@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use milena_base::{Digest, Instant, LogLimit, NoRoom};
+use milena_base::{Digest, Instant, LogLimit, WhenFull};
 use tracing::warn;
 
 /// Peers are hashed into this many buckets, each with its own limit. This bounds memory and still counts every failure.
@@ -15,7 +15,7 @@ pub struct Failures(LogLimit<usize>);
 
 impl Default for Failures {
     fn default() -> Failures {
-        Failures(LogLimit::new(PLACES, NoRoom::Skip))
+        Failures(LogLimit::new(PLACES, WhenFull::Skip))
     }
 }
 

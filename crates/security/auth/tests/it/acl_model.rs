@@ -95,7 +95,7 @@ impl ModelRequest<'_> {
         let permissions: Vec<i8> = mine.map(|acl| acl.permission_type).collect();
         match (permissions.iter().min(), about.is_empty()) {
             (Some(strictest), _) => *strictest == ALLOW,
-            (None, nobody) => nobody && default,
+            (None, has_no_acl) => has_no_acl && default,
         }
     }
 

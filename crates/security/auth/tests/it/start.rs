@@ -105,12 +105,12 @@ fn users_and_mechanisms_change_while_the_node_runs() {
         second.mechanisms().collect::<Vec<_>>(),
         ["PLAIN", "SCRAM-SHA-512"]
     );
-    let nobody = config(&format!(
+    let no_users = config(&format!(
         "sasl.enabled.mechanisms=PLAIN\n{key}plain.sasl.jaas.config=PlainLoginModule required;"
     ))
     .unwrap();
     assert!(matches!(
-        second.renewed(&nobody).unwrap_err().root(),
+        second.renewed(&no_users).unwrap_err().root(),
         NoPlainUsers { .. }
     ));
     let tokens = with("PLAIN,OAUTHBEARER", "ann");

@@ -199,8 +199,8 @@ enum Look {
     Again,
 }
 
-fn bounded(requested: i32, most: usize) -> usize {
-    (requested.max(0) as usize).min(most)
+fn bounded(requested: i32, max: usize) -> usize {
+    (requested.max(0) as usize).min(max)
 }
 
 /// A Fetch request that is being processed or is waiting for data.

@@ -454,7 +454,7 @@ impl<'a> Produce<'a> {
         let (id, all) = (hosted.partition.id, self.acks == -1);
         let partitions = &self.broker.partitions;
         let begun = partitions.begin_in(hosted);
-        let appended = partitions.making_room(id, hosted, self.now, || {
+        let appended = partitions.append_or_reclaim(id, hosted, self.now, || {
             let (batch, txn_check) = (batch.clone(), txn_check.clone());
             permit.append(&hosted.partition, batch, all, txn_check, self.now)
         });

@@ -21,7 +21,7 @@ use crate::broker::Broker;
 use crate::coordinators::client_requests;
 use crate::coordinators::group_routes::OffsetsPartitions;
 use crate::coordinators::group_states::GroupStates;
-use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
+use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsRequester, GroupsEvent, GroupsKind};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
@@ -32,7 +32,7 @@ use crate::waiting::Waiting;
 use crate::waiting::parked::Cause;
 
 /// One shard of the groups' mailbox.
-pub type Groups = Coordinator<GroupDuties>;
+pub type Groups = Coordinator<GroupHooks>;
 
 /// The coordinator's view of the topics that exist.
 struct ImageTopics {
@@ -193,7 +193,7 @@ impl ImageTopics {
 }
 
 /// The behavior specific to the group coordinator.
-pub struct GroupDuties {
+pub struct GroupHooks {
     owner: Owner,
     partitions: OffsetsPartitions,
     /// The verification of each producer's next transactional batch in a partition. It is kept until the batch is
@@ -228,7 +228,7 @@ impl Groups {
                 }),
             };
             let dispatcher = GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
-            let duties = GroupDuties {
+            let hooks = GroupHooks {
                 owner,
                 partitions: partitions.clone(),
                 txn_check: BTreeMap::new(),
@@ -236,7 +236,7 @@ impl Groups {
                 states: GroupStates::new(broker.clone(), owner, initialize_for),
             };
             let dispatcher = dispatcher.owned_by(owner);
-            Groups::with(duties, broker.clone(), dispatcher, load_bytes, codec)
+            Groups::with(hooks, broker.clone(), dispatcher, load_bytes, codec)
         };
         let routes = partitions.clone();
         Sharded::new(settings.threads.groups, shard, move |event, count, to| {
@@ -245,7 +245,7 @@ impl Groups {
     }
 }
 
-impl Duties for GroupDuties {
+impl CoordinatorHooks for GroupHooks {
     type Kind = GroupsKind;
     const TOPIC: &'static str = topics::CONSUMER_OFFSETS;
     const CONTENT: &'static str = "groups and offsets";

@@ -1,5 +1,5 @@
 //! The mailbox of a coordinator. It executes the coordinator's effects: appending to and loading its internal topic,
-//! and sending responses. [`Duties`] holds the behavior specific to each kind of coordinator.
+//! and sending responses. [`CoordinatorHooks`] holds the behavior specific to each kind of coordinator.
 
 use milena_base::{Instant, Now};
 use milena_coordinator::{Effect, Event, Producer, Response, Shard};
@@ -18,7 +18,7 @@ pub(crate) type EffectOf<K> =
     Effect<<<K as Kind>::Shard as Shard>::Task, RespondTo<<K as Kind>::Requester>>;
 
 /// The behavior specific to one kind of coordinator.
-pub trait Duties: Sized {
+pub trait CoordinatorHooks: Sized {
     type Kind: Kind;
     /// The internal topic.
     const TOPIC: &'static str;
@@ -83,18 +83,18 @@ pub trait Duties: Sized {
 }
 
 /// The mailbox of a coordinator.
-pub struct Coordinator<D: Duties> {
+pub struct Coordinator<D: CoordinatorHooks> {
     broker: Broker,
     dispatcher: DispatcherOf<D::Kind>,
     log: CoordinatorLog,
-    duties: D,
+    hooks: D,
     stopped: bool,
 }
 
-impl<D: Duties> Coordinator<D> {
+impl<D: CoordinatorHooks> Coordinator<D> {
     /// `load_bytes` is the read size for loading a partition. `codec` compresses written batches.
     pub(crate) fn with(
-        duties: D,
+        hooks: D,
         broker: Broker,
         dispatcher: DispatcherOf<D::Kind>,
         load_bytes: u32,
@@ -104,7 +104,7 @@ impl<D: Duties> Coordinator<D> {
             log: CoordinatorLog::new(broker.clone(), D::TOPIC, load_bytes, codec),
             broker,
             dispatcher,
-            duties,
+            hooks,
             stopped: false,
         }
     }
@@ -126,7 +126,7 @@ impl<D: Duties> Coordinator<D> {
 
     /// Executes the coordinator's effects, including any that they trigger.
     fn carry_out(&mut self, now: Now, out: &mut Outbox) {
-        let (dispatcher, duties) = (&mut self.dispatcher, &mut self.duties);
+        let (dispatcher, hooks) = (&mut self.dispatcher, &mut self.hooks);
         while let Some(effect) = dispatcher.poll() {
             match effect {
                 Effect::Append {
@@ -134,7 +134,7 @@ impl<D: Duties> Coordinator<D> {
                     epoch,
                     batch,
                 } => {
-                    let txn_check = |producer| duties.txn_check(shard, producer);
+                    let txn_check = |producer| hooks.txn_check(shard, producer);
                     let left = self.log.append(shard, epoch, batch, txn_check, now, out);
                     if let Err(error) = left {
                         let result = Err(error);
@@ -147,19 +147,19 @@ impl<D: Duties> Coordinator<D> {
                 }
                 Effect::Respond { to, response } => match to {
                     RespondTo::Client(to, filters) => coordinators::respond(to, filters, response, out),
-                    RespondTo::Other(requester) => duties.on_response(requester, response, now, out),
+                    RespondTo::Other(requester) => hooks.on_response(requester, response, now, out),
                 },
                 Effect::LargeResponse { to, response } => match to {
                     RespondTo::Client(to, filters) => {
                         let large = Large { to, filters, response };
                         out.actions.push(Action::Large(Box::new(large)));
                     }
-                    RespondTo::Other(requester) => duties.on_response(requester, response.make(), now, out),
+                    RespondTo::Other(requester) => hooks.on_response(requester, response.make(), now, out),
                 },
-                other => duties.carry_out(other, dispatcher, now, out),
+                other => hooks.carry_out(other, dispatcher, now, out),
             }
         }
-        duties.hand_off(dispatcher, out);
+        hooks.hand_off(dispatcher, out);
     }
 
     fn log_event(&mut self, event: LogEvent, now: Now, out: &mut Outbox) {
@@ -167,16 +167,16 @@ impl<D: Duties> Coordinator<D> {
             LogEvent::Elected { shard, epoch } => {
                 if let Some(topic) = self.broker.view.image().topics.named(D::TOPIC) {
                     self.dispatcher.set_partitions(topic.partitions.len() as i32);
-                    self.duties.counted(topic.partitions.len() as i32);
+                    self.hooks.counted(topic.partitions.len() as i32);
                 }
                 self.dispatcher.step(Event::Elected { shard, epoch }, now);
                 // A shard that stays loaded has ignored the high watermark since the partition's epoch changed.
                 self.update_high_watermark(shard, now);
-                self.duties.on_leadership_change(shard, &self.dispatcher, out);
+                self.hooks.on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::Resigned { shard, epoch } => {
                 self.dispatcher.step(Event::Resigned { shard, epoch }, now);
-                self.duties.on_leadership_change(shard, &self.dispatcher, out);
+                self.hooks.on_leadership_change(shard, &self.dispatcher, out);
             }
             LogEvent::HighWatermark { shard } => self.update_high_watermark(shard, now),
             LogEvent::Appended {
@@ -201,31 +201,31 @@ impl<D: Duties> Coordinator<D> {
     }
 }
 
-impl<D: Duties> Mailbox for Coordinator<D> {
+impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
     type Event = CoordinatorEvent<D::Kind>;
 
     fn step(&mut self, event: Self::Event, now: Now, out: &mut Outbox) {
-        self.duties.stepping(&mut self.dispatcher);
+        self.hooks.stepping(&mut self.dispatcher);
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.log_event(event, now, out),
-            CoordinatorEvent::Own(event) => self.duties.on_event(event, &mut self.dispatcher, now, out),
+            CoordinatorEvent::Own(event) => self.hooks.on_event(event, &mut self.dispatcher, now, out),
             CoordinatorEvent::Stop => self.stopped = true,
         }
         self.carry_out(now, out);
-        self.duties.stepped(&mut self.dispatcher, now, out);
+        self.hooks.stepped(&mut self.dispatcher, now, out);
         self.carry_out(now, out);
     }
 
     fn tick(&mut self, now: Now, out: &mut Outbox) {
-        self.duties.tick(&mut self.dispatcher, now, out);
+        self.hooks.tick(&mut self.dispatcher, now, out);
         self.dispatcher.step(Event::Tick, now);
         self.carry_out(now, out);
     }
 
     fn deadline(&self) -> Instant {
         let dispatcher_deadline = self.dispatcher.next_deadline().unwrap_or(Instant::NEVER);
-        dispatcher_deadline.min(self.duties.deadline())
+        dispatcher_deadline.min(self.hooks.deadline())
     }
 
     /// Loading is slow, and a rebalance can be.

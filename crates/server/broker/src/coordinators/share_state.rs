@@ -12,7 +12,7 @@ use milena_share::{Cluster, Prune, ShareConfig, ShareCoordinator, ShareShared, T
 use tracing::debug;
 
 use crate::broker::Broker;
-use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
+use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::DispatcherOf;
 use crate::events::reply::Outbox;
 use crate::events::share_state::{
@@ -29,7 +29,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(100);
 const CALLS_MAX: usize = 100_000;
 
 /// The share coordinator's mailbox.
-pub type ShareStates = Coordinator<ShareStateDuties>;
+pub type ShareStates = Coordinator<ShareStateHooks>;
 
 type ShareDispatcher = DispatcherOf<ShareStateKind>;
 
@@ -54,7 +54,7 @@ impl Cluster for ImageCluster {
 type PendingCall = (Box<dyn StateCall>, Instant);
 
 /// The behavior specific to the share coordinator.
-pub struct ShareStateDuties {
+pub struct ShareStateHooks {
     broker: Broker,
     /// `group.share.persister.class.name`.
     stores: bool,
@@ -82,7 +82,7 @@ impl ShareStates {
             config: Arc::new(config),
             cluster: Arc::new(ImageCluster(broker.view.clone())),
         };
-        let duties = ShareStateDuties {
+        let hooks = ShareStateHooks {
             broker: broker.clone(),
             stores: broker.view.layers().current().stores_share_state(),
             in_flight: BTreeMap::new(),
@@ -91,11 +91,11 @@ impl ShareStates {
             again: Vec::new(),
         };
         let coordinator = ShareCoordinator::new(shared, partitions, prng);
-        ShareStates::with(duties, broker, coordinator, load_bytes, codec)
+        ShareStates::with(hooks, broker, coordinator, load_bytes, codec)
     }
 }
 
-impl ShareStateDuties {
+impl ShareStateHooks {
     fn send(&mut self, pending: PendingCall, dispatcher: &mut ShareDispatcher, now: Now, out: &mut Outbox) {
         let (call, until) = pending;
         if !self.stores {
@@ -171,7 +171,7 @@ impl ShareStateDuties {
     }
 }
 
-impl Duties for ShareStateDuties {
+impl CoordinatorHooks for ShareStateHooks {
     type Kind = ShareStateKind;
     const TOPIC: &'static str = topics::SHARE_GROUP_STATE;
     const CONTENT: &'static str = "share partitions";

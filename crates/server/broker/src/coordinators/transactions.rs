@@ -12,7 +12,7 @@ use milena_txn::{Cluster, Markers, MarkersWritten, TxnConfig, TxnCoordinator, Tx
 use tracing::warn;
 
 use crate::broker::Broker;
-use crate::coordinators::mailbox::{Coordinator, Duties, EffectOf};
+use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTask, WriteMarker};
 use crate::coordinators::own_requests::OwnRequests;
@@ -27,7 +27,7 @@ use crate::view::{View, topics};
 const WAITING_MAX: usize = 10_000;
 
 /// The transactions' mailbox.
-pub type Transactions = Coordinator<TxnDuties>;
+pub type Transactions = Coordinator<TxnHooks>;
 
 type TxnDispatcher = DispatcherOf<TxnKind>;
 
@@ -75,7 +75,7 @@ struct Task {
 }
 
 /// The behavior specific to the transaction coordinator.
-pub struct TxnDuties {
+pub struct TxnHooks {
     broker: Broker,
     options: TransactionsOptions,
     tasks: BTreeMap<u64, Task>,
@@ -101,7 +101,7 @@ impl Transactions {
             ids: broker.waiting.producer_ids.clone(),
             cluster: Arc::new(ImageCluster(broker.view.clone())),
         };
-        let duties = TxnDuties {
+        let hooks = TxnHooks {
             broker: broker.clone(),
             options,
             tasks: BTreeMap::new(),
@@ -117,11 +117,11 @@ impl Transactions {
         let coordinator = TxnCoordinator::new(shared, partitions, prng);
         // As in Kafka, this is not configurable.
         let codec = Codec::NONE;
-        Transactions::with(duties, broker, coordinator, options.load_bytes, codec)
+        Transactions::with(hooks, broker, coordinator, options.load_bytes, codec)
     }
 }
 
-impl TxnDuties {
+impl TxnHooks {
     fn are_ids_at_hand(&self, out: &mut Outbox) -> bool {
         let ids = &self.broker.waiting.producer_ids;
         ids.are_at_hand(out)
@@ -241,7 +241,7 @@ impl TxnDuties {
     }
 }
 
-impl Duties for TxnDuties {
+impl CoordinatorHooks for TxnHooks {
     type Kind = TxnKind;
     const TOPIC: &'static str = topics::TRANSACTION_STATE;
     const CONTENT: &'static str = "transactions";
@@ -249,8 +249,8 @@ impl Duties for TxnDuties {
     fn on_event(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         match event {
             TxnEvent::Start(request) => {
-                let has_room = self.starting.len() < WAITING_MAX;
-                if has_room && !self.are_ids_at_hand(out) {
+                let has_capacity = self.starting.len() < WAITING_MAX;
+                if has_capacity && !self.are_ids_at_hand(out) {
                     self.starting.push_back(request)
                 } else {
                     request.dispatch(dispatcher, now)

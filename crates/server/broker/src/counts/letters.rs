@@ -14,8 +14,8 @@ pub(crate) struct LetterCounts(Mutex<BTreeMap<Str, u64>>);
 impl LetterCounts {
     pub fn lost(&self, group: &Str, records: u64) {
         let mut all = self.0.lock().expect("no panic while held");
-        let has_room = all.len() < GROUPS_MAX || all.contains_key(group);
-        let name = if has_room {
+        let has_capacity = all.len() < GROUPS_MAX || all.contains_key(group);
+        let name = if has_capacity {
             group.detached()
         } else {
             Str::EMPTY

@@ -244,7 +244,7 @@ impl Lifecycle {
         }
         self.epoch = response.broker_epoch;
         if let Some(incarnation) = self.next_incarnation.take() {
-            return self.register_anew(incarnation, now);
+            return self.reregister(incarnation, now);
         }
         self.register_until = Instant::NEVER;
         self.registered_at_offset = Offset(response.broker_epoch);
@@ -256,7 +256,7 @@ impl Lifecycle {
 
     /// A registration that is complete or in flight has a later epoch than the clean shutdown marker, so the controller
     /// treats the next one as following an unclean shutdown.
-    fn register_anew(&mut self, incarnation: Uuid, now: Now) {
+    fn reregister(&mut self, incarnation: Uuid, now: Now) {
         let Some(registration) = &mut self.registration else {
             return;
         };
@@ -423,7 +423,7 @@ impl Mailbox for Lifecycle {
                     self.beat(now, out);
                 }
             }
-            LifecycleEvent::LogsLackRecords(incarnation) => self.register_anew(incarnation, now),
+            LifecycleEvent::LogsLackRecords(incarnation) => self.reregister(incarnation, now),
             LifecycleEvent::LogsLoaded => {
                 self.logs_loaded = true;
                 if self.registration.is_none() {

@@ -205,7 +205,7 @@ impl Publisher {
             return self.unopened.leave(id, now);
         }
         let _begun = self.broker.partitions.begin_in(&hosted);
-        self.mend_directory(id, &hosted, assigned, out);
+        self.reconcile_directory(id, &hosted, assigned, out);
         if assignment.leader == self.me() {
             // The ISR may have shrunk, which can complete parked produce requests.
             if hosted.partition.lead(&assignment, now) {

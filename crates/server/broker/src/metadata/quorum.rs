@@ -88,7 +88,7 @@ pub struct Quorum {
     /// A metadata transaction of an earlier controller is still open.
     in_transaction: bool,
     /// When the controller retries its background work after the disk was full.
-    begins_anew_at: Option<Instant>,
+    resume_at: Option<Instant>,
     /// When a stop no longer waits for another voter to take over.
     stop_at: Option<Instant>,
     finished: bool,
@@ -136,7 +136,7 @@ impl Quorum {
             caught_up: false,
             noticed: BTreeSet::new(),
             in_transaction: false,
-            begins_anew_at: None,
+            resume_at: None,
             stop_at: None,
             finished: false,
             watch: Watch::default(),
@@ -638,11 +638,11 @@ impl Quorum {
         self.raft.step(Event::Tick, now, &mut effects)?;
         self.carry_out(effects, now, out)?;
         self.controller.set_followed(self.raft.is_followed(now));
-        if self.begins_anew_at.is_some_and(|at| at <= now.mono) {
-            self.begin_anew(now, out)?;
+        if self.resume_at.is_some_and(|at| at <= now.mono) {
+            self.resume(now, out)?;
         }
         while self.active.is_some()
-            && self.begins_anew_at.is_none()
+            && self.resume_at.is_none()
             && let Some(decision) = self.controller.tick(now)
         {
             self.append(decision, None, now, out)?;
@@ -707,7 +707,7 @@ impl Mailbox for Quorum {
         }
         let controller = match self.active {
             Some(_) => self
-                .begins_anew_at
+                .resume_at
                 .unwrap_or(self.controller.next_deadline()),
             None => Instant::NEVER,
         };

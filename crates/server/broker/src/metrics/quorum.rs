@@ -284,9 +284,9 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     sink.one(&APPENDED, counts.appended.per_second(now.mono));
     sink.one(&FETCHED, counts.fetched.per_second(now.mono));
     for ([average, max], recent) in [(&COMMIT, &counts.commits), (&ELECTION, &counts.elections)] {
-        if let (Some(mean), Some(most)) = (recent.average(now.mono), recent.max(now.mono)) {
+        if let (Some(mean), Some(peak)) = (recent.average(now.mono), recent.max(now.mono)) {
             sink.one(average, mean);
-            sink.one(max, most);
+            sink.one(max, peak);
         }
     }
     sink.one(&CONNECTIONS, counts.channel.connections.get() as f64);

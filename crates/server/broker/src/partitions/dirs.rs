@@ -21,7 +21,7 @@ use crate::events::mailbox::Action;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::MovesEvent;
-use crate::partitions::make_room::Freeing;
+use crate::partitions::reclaim::Freeing;
 use crate::partitions::pace::Pace;
 use crate::partitions::reserve::{Reserve, ReservingDisk};
 

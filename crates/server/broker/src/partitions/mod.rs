@@ -4,7 +4,7 @@ pub(crate) mod checkpoints;
 mod closing;
 pub(crate) mod dirs;
 pub(crate) mod hosted;
-mod make_room;
+mod reclaim;
 pub(crate) mod pace;
 pub(crate) mod permit;
 pub(crate) mod recovery_points;

@@ -26,9 +26,9 @@ pub(crate) use disk::ReservingDisk;
 pub const RESERVE_FILE: &str = "full-disk-reserve";
 
 /// Records are accepted again only when this much is free, so that the full state does not flap.
-const ROOM_MIN: u64 = 256 * 1024;
+const FREE_BYTES_MIN: u64 = 256 * 1024;
 
-/// The reserve is written and released in pieces of at most this size. A released piece is smaller than [`ROOM_MIN`],
+/// The reserve is written and released in pieces of at most this size. A released piece is smaller than [`FREE_BYTES_MIN`],
 /// so the records of another log directory on the same file system do not take it.
 const PIECE_BYTES: u64 = 128 * 1024;
 
@@ -147,7 +147,7 @@ impl Reserve {
             (0..SPARE_FILES).for_each(|index| _ = self.disk.remove_file(&self.spare(index)));
             return;
         }
-        if !self.restore(ROOM_MIN) {
+        if !self.restore(FREE_BYTES_MIN) {
             // Space that a previous process released is still needed for data other than records.
             self.note_full("cannot allocate the reserve (log.dir.reserve.bytes)");
         }
@@ -162,8 +162,8 @@ impl Reserve {
         if bytes < before {
             self.set_bytes(bytes);
         }
-        let has_room = !self.is_full() || self.has_room();
-        if has_room && bytes > before && self.free() >= bytes - before + ROOM_MIN {
+        let has_free_space = !self.is_full() || self.has_free_space();
+        if has_free_space && bytes > before && self.free() >= bytes - before + FREE_BYTES_MIN {
             self.set_bytes(bytes);
             if !self.restore(0) {
                 self.set_bytes(before);
@@ -184,11 +184,11 @@ impl Reserve {
         file.set_len(len)
     }
 
-    /// Restores the file to its full size if that leaves `room` bytes free, and returns whether it does.
-    fn restore(&self, room: u64) -> bool {
+    /// Restores the file to its full size if that leaves `margin` bytes free, and returns whether it does.
+    fn restore(&self, margin: u64) -> bool {
         let (len, mut kept) = self.kept();
         let missing = self.bytes().saturating_sub(len);
-        if self.free() < missing + room {
+        if self.free() < missing + margin {
             return false;
         }
         *kept = None;
@@ -304,7 +304,7 @@ impl Reserve {
     }
 
     /// Runs a write. If the disk is full, the reserve shrinks to make room, as far as this use allows.
-    fn make_room_for<T>(&self, used: Use, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn write_or_release<T>(&self, used: Use, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
         self.retry(work, || self.release(used))
     }
 
@@ -333,7 +333,7 @@ impl Reserve {
         stripe: u64,
         write: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        if self.is_full() && !self.has_room() {
+        if self.is_full() && !self.has_free_space() {
             let reason = format!("no space in {} for records", self.dir.display());
             return Err(io::Error::new(ErrorKind::StorageFull, reason));
         }
@@ -350,8 +350,8 @@ impl Reserve {
     }
 
     /// The free space that must be left beside the reserve before records are accepted again.
-    fn room_needed(&self) -> u64 {
-        ROOM_MIN.max(2 * self.failed_write_max.load(Ordering::Acquire))
+    fn free_bytes_needed(&self) -> u64 {
+        FREE_BYTES_MIN.max(2 * self.failed_write_max.load(Ordering::Acquire))
     }
 
     /// Measures the space for records in this directory.
@@ -360,7 +360,7 @@ impl Reserve {
         let available = self.disk.space(&self.dir)?.free + kept;
         Ok(Usage {
             available,
-            shortfall: (self.bytes() + self.room_needed()).saturating_sub(available),
+            shortfall: (self.bytes() + self.free_bytes_needed()).saturating_sub(available),
             written: self
                 .written
                 .iter()
@@ -370,8 +370,8 @@ impl Reserve {
     }
 
     /// Whether space has been freed. The reserve is restored first.
-    fn has_room(&self) -> bool {
-        if !self.restore(self.room_needed()) {
+    fn has_free_space(&self) -> bool {
+        if !self.restore(self.free_bytes_needed()) {
             return false;
         }
         self.failed_write_max.store(0, Ordering::Release);

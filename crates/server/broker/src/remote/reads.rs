@@ -149,8 +149,8 @@ impl RemoteReads {
                 .bytes_max
                 .min(read.remote_bytes_max)
                 .min(READ_BYTES_MAX);
-            let has_room = read.remote_bytes_max > 0 && (bytes_max > 0 || read.request.at_least_one);
-            if !has_room || self.is_quota_spent(read.now) {
+            let has_capacity = read.remote_bytes_max > 0 && (bytes_max > 0 || read.request.at_least_one);
+            if !has_capacity || self.is_quota_spent(read.now) {
                 return Ok((result, Some(RemoteRead::Skipped)));
             }
             let range = RecordRange {

@@ -197,12 +197,12 @@ impl Sessions {
     /// The members that fetch over a connection.
     pub fn of_connection(&self, connection: ConnectionId) -> Vec<Member> {
         let table = self.table();
-        let nobody = Member {
+        let lower_bound = Member {
             group: Str::EMPTY,
             id: Str::EMPTY,
             principal: Str::EMPTY,
         };
-        let its = table.by_connection.range((connection, nobody)..);
+        let its = table.by_connection.range((connection, lower_bound)..);
         its.take_while(|(of, _)| *of == connection)
             .map(|(_, member)| member.clone())
             .collect()

@@ -117,16 +117,16 @@ impl Cleaner {
         let jobs_max = self.jobs_max();
         let layers = self.broker.view.layers();
         self.next_look = now.mono + layers.current().millis("log.cleaner.backoff.ms");
-        let own_room = jobs_max
+        let shard_capacity = jobs_max
             .div_ceil(self.owner.count)
             .saturating_sub(self.jobs.len());
-        if own_room == 0 {
+        if shard_capacity == 0 {
             return;
         }
         let pool = self.pool.clone();
         let _scanning = lock(&pool.scanning);
-        let room = own_room.min(jobs_max.saturating_sub(lock(&pool.claimed).len()));
-        if room == 0 {
+        let capacity = shard_capacity.min(jobs_max.saturating_sub(lock(&pool.claimed).len()));
+        if capacity == 0 {
             return;
         }
         let mut candidates = self.candidates(now, out);
@@ -135,7 +135,7 @@ impl Cleaner {
             let ratio = |candidate: &Candidate| candidate.cleanable.dirty_ratio();
             ratio(b).total_cmp(&ratio(a))
         });
-        for candidate in candidates.into_iter().take(room) {
+        for candidate in candidates.into_iter().take(capacity) {
             self.begin(candidate, jobs_max, now, out);
         }
     }

@@ -73,14 +73,14 @@ fn tiering(settings: &TopicSettings) -> Tiering {
 }
 
 fn jitter_ms(settings: &TopicSettings, id: TopicIdPartition) -> i64 {
-    let most = settings.segment_jitter_ms.min(settings.segment_ms);
-    if most <= 0 {
+    let max = settings.segment_jitter_ms.min(settings.segment_ms);
+    if max <= 0 {
         return 0;
     }
     let (high, low) = id.topic_id.0.split_at(8);
     let half = |bytes: &[u8]| bytes.iter().fold(0, |n, b| (n << 8) | u64::from(*b));
     let seed = half(high) ^ half(low) ^ (id.partition as u64).rotate_left(32);
-    Prng::new(seed).below(most as u64) as i64
+    Prng::new(seed).below(max as u64) as i64
 }
 
 /// The rules of one partition on this broker.
@@ -196,12 +196,12 @@ mod tests {
     #[test]
     fn partitions_roll_at_different_times() {
         assert!(jitters(&[], &[]).iter().all(|ms| *ms == 0));
-        for (node, most) in [
+        for (node, max) in [
             (("log.roll.jitter.ms", "60000"), 60_000),
             (("log.roll.jitter.hours", "1"), 3_600_000),
         ] {
             let drawn = jitters(&[node], &[]);
-            assert!(drawn.iter().all(|ms| (0..most).contains(ms)), "{drawn:?}");
+            assert!(drawn.iter().all(|ms| (0..max).contains(ms)), "{drawn:?}");
             assert!(drawn.windows(2).all(|pair| pair[0] != pair[1]), "{drawn:?}");
         }
         let own = [("segment.jitter.ms", "5000"), ("segment.ms", "1000")];

@@ -14,7 +14,7 @@ use crate::test_node::TestNode;
 
 const TOPIC: i8 = 2;
 const KEY: &str = "retention.on.full";
-const ROOM: u64 = 1024 * 1024;
+const FREE_BYTES: u64 = 1024 * 1024;
 
 fn create(node: &mut TestNode, name: &'static str, configs: &[(&str, &str)]) -> i16 {
     create_wide(node, name, 1, configs)
@@ -167,7 +167,7 @@ fn crowded() -> (SimDisk, TestNode) {
     );
     assert_eq!(create(&mut node, "ring", &[(KEY, "true")]), 0);
     let space = disk.space(Path::new("/data")).unwrap();
-    sim.set_quota(Some(space.total - space.free + ROOM));
+    sim.set_quota(Some(space.total - space.free + FREE_BYTES));
     (sim, node)
 }
 

@@ -20,9 +20,9 @@ const BROKERS: usize = 0;
 const CONTROLLERS: usize = 1;
 
 #[derive(Debug)]
-struct NobodyMay;
+struct DenyAll;
 
-impl Authorizer for NobodyMay {
+impl Authorizer for DenyAll {
     fn allows(&self, _: &Principal, _: IpAddr, _: Operation, _: Resource<'_>) -> bool {
         false
     }
@@ -98,7 +98,7 @@ fn strict() -> Check {
         ..Default::default()
     };
     assert_eq!(node.request(on, 7, &request).topics[0].error_code, 0);
-    node.authorizer = Some(Arc::new(NobodyMay));
+    node.authorizer = Some(Arc::new(DenyAll));
     Check {
         node,
         tried: BTreeSet::new(),

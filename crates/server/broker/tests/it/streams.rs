@@ -216,7 +216,7 @@ group.streams.max.size=2
 }
 
 #[test]
-fn a_silent_member_makes_room_after_the_session_timeout() {
+fn a_silent_member_frees_its_slot_after_the_session_timeout() {
     let (mut node, _) = start("group.streams.session.timeout.ms=50000\ngroup.streams.max.size=1\n");
     assert_eq!(beat(&mut node, 0, "in").error_code, 0);
     node.pass(49_000);

@@ -15,8 +15,8 @@ const PAUSE: Duration = Duration::from_millis(300);
 pub async fn watch(edge: Arc<Edge>) {
     loop {
         sleep(PAUSE).await;
-        let most = edge.broker.view.layers().current().int("max.connections");
-        let allowed = most.max(0) as usize;
+        let max_connections = edge.broker.view.layers().current().int("max.connections");
+        let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.
         let open = edge.connections.count().saturating_sub(allowed);
         let excess = edge.admission.beyond(allowed).min(open);
@@ -30,7 +30,7 @@ pub async fn watch(edge: Arc<Edge>) {
         if closed > 0 {
             info!(
                 closed,
-                "connections closed: there are more than max.connections={most}"
+                "connections closed: there are more than max.connections={max_connections}"
             );
         }
     }

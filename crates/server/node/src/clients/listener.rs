@@ -203,8 +203,8 @@ async fn admit_to_quorum(
         ..Rates::default()
     };
     wait_for_rate_limit(address, listener, &rates, edge).await?;
-    let most = || own("max.connections").map_or(usize::MAX, |most| most as usize);
-    wait_for_room(|| edge.admission.admit_to_quorum(listener, most())).await
+    let max = || own("max.connections").map_or(usize::MAX, |max| max as usize);
+    wait_for_capacity(|| edge.admission.admit_to_quorum(listener, max())).await
 }
 
 /// Waits until the connection is within the limits. As in Kafka, the listener accepts no other connection meanwhile.
@@ -228,7 +228,7 @@ async fn admit(
         let limits = Limits::of(config, &edge.host_names, address.ip(), name, is_protected);
         edge.admission.admit(address.ip(), listener, &limits)
     };
-    wait_for_room(admit).await
+    wait_for_capacity(admit).await
 }
 
 async fn wait_for_rate_limit(
@@ -246,7 +246,7 @@ async fn wait_for_rate_limit(
     Ok(())
 }
 
-async fn wait_for_room(
+async fn wait_for_capacity(
     admit: impl Fn() -> Result<Ticket, NotAdmitted>,
 ) -> Result<Ticket, NotAdmitted> {
     loop {

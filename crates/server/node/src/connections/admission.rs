@@ -114,9 +114,9 @@ impl Admission {
         self.counts.lock().expect("no panic while held")
     }
 
-    /// The number of connections in excess of `most`.
-    pub fn beyond(&self, most: usize) -> usize {
-        self.counts().total.saturating_sub(most)
+    /// The number of connections in excess of `max`.
+    pub fn beyond(&self, max: usize) -> usize {
+        self.counts().total.saturating_sub(max)
     }
 
     /// Whether no file descriptor is left for another connection. Some are reserved for connections between nodes.
@@ -132,13 +132,13 @@ impl Admission {
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
     /// cannot lock out other nodes.
-    pub fn admit_to_quorum(&self, listener: usize, most: usize) -> Result<Ticket, NotAdmitted> {
+    pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<Ticket, NotAdmitted> {
         let mut counts = self.counts();
         if self.lacks_files(&counts, true) {
             return Err(NotAdmitted::Files);
         }
         let of_listener = counts.of_listener.entry(listener).or_default();
-        if *of_listener >= most {
+        if *of_listener >= max {
             return Err(NotAdmitted::Total);
         }
         *of_listener += 1;
@@ -149,9 +149,9 @@ impl Admission {
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
     pub fn refuse(&self) -> Option<Ticket> {
         let mut counts = self.counts();
-        let has_room = counts.refused < REFUSED_MAX && !self.lacks_files(&counts, false);
-        counts.refused += usize::from(has_room);
-        has_room.then(|| self.ticket(Of::Refused))
+        let has_capacity = counts.refused < REFUSED_MAX && !self.lacks_files(&counts, false);
+        counts.refused += usize::from(has_capacity);
+        has_capacity.then(|| self.ticket(Of::Refused))
     }
 
     fn ticket(&self, of: Of) -> Ticket {

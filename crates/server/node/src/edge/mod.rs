@@ -12,7 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Weak};
 
-use milena_base::{LogLimit, NoRoom};
+use milena_base::{LogLimit, WhenFull};
 use milena_broker::{
     OffloadQueue, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
     PeerResponse, Action, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
@@ -132,8 +132,8 @@ impl Edge {
             admission: Admission::new(files),
             host_names: HostNames::default(),
             app_metrics: app_metrics::AppMetrics::default(),
-            accept_errors: LogLimit::new(1, NoRoom::Skip),
-            client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, NoRoom::Skip),
+            accept_errors: LogLimit::new(1, WhenFull::Skip),
+            client_errors: LogLimit::new(LOGGED_ADDRESSES_MAX, WhenFull::Skip),
             certificates,
             senders,
             offload: OffloadThreads::default(),

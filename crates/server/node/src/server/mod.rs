@@ -90,7 +90,7 @@ pub fn run(
 pub fn run_with(
     config: NodeConfig,
     unresolved: Properties,
-    standing: Option<zookeeper::Standing>,
+    membership: Option<zookeeper::Membership>,
     ready: impl FnOnce(&Ready) + Send + 'static,
     stop: Option<tokio::sync::oneshot::Receiver<()>>,
     loggers: Loggers,
@@ -100,7 +100,7 @@ pub fn run_with(
     milena_disk::set_open_files_max(files.logs);
     let certificates = Certificates::read(&config, unresolved).map_err(ServerError)?;
     let remote = remote_storage::open(&config, clock)?;
-    let listeners = bind(&config, standing.as_ref())?;
+    let listeners = bind(&config, membership.as_ref())?;
     let no_randomness = |error| ServerError(format!("cannot generate random bytes: {error}"));
     let bound = Bound {
         ports: listeners.iter().map(port).collect(),
@@ -119,8 +119,8 @@ pub fn run_with(
         let checked = milena_http_client::refresh::check(&*refresher);
         checked.map_err(|error| ServerError(error.to_string()))?;
     }
-    if let Some(standing) = &standing {
-        let controllers = standing.controllers.clone();
+    if let Some(membership) = &membership {
+        let controllers = membership.controllers.clone();
         parts.broker.view.set_controllers(controllers);
     }
     parts.broker.view.log_by(loggers);
@@ -135,8 +135,8 @@ pub fn run_with(
     };
     let node = Node::new(&config, process, parts, &mut out)?;
     certificate_watch::check_changes_of(&node.edge);
-    let keep = |standing| zookeeper::keep(node.edge.clone(), standing);
-    let keeper = standing.map(keep).transpose().map_err(no_thread)?;
+    let keep = |membership| zookeeper::keep(node.edge.clone(), membership);
+    let keeper = membership.map(keep).transpose().map_err(no_thread)?;
     if let Some(remote) = &remote {
         remote_storage::watch(remote, &node.edge);
     }
@@ -155,7 +155,7 @@ fn port(listener: &Sockets) -> u16 {
 
 fn bind(
     config: &NodeConfig,
-    standing: Option<&zookeeper::Standing>,
+    membership: Option<&zookeeper::Membership>,
 ) -> Result<Vec<Sockets>, ServerError> {
     let options = SocketOptions::of(config);
     let bind = |l: &milena_config::Listener| {
@@ -163,7 +163,7 @@ fn bind(
         listener::bind(&endpoint.host, endpoint.port, options).map_err(|error| {
             let (host, port) = (&endpoint.host, endpoint.port);
             let is_taken = error.kind() == std::io::ErrorKind::AddrInUse;
-            let remedy = standing.filter(|_| is_taken).map(|it| it.remedy(port));
+            let remedy = membership.filter(|_| is_taken).map(|it| it.remedy(port));
             ServerError(format!(
                 "listener {} cannot bind to {host}:{port}: {error}{}",
                 endpoint.listener,

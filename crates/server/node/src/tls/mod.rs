@@ -54,11 +54,11 @@ impl Tls {
         assert!(before < into.capacity(), "there is no room to read into");
         loop {
             let is_open = self.take_plain(into)?;
-            let (count, room) = (into.len() - before, into.capacity() - into.len());
-            if !is_open || room == 0 || count >= DECRYPT_BYTES_MAX {
+            let (count, spare) = (into.len() - before, into.capacity() - into.len());
+            if !is_open || spare == 0 || count >= DECRYPT_BYTES_MAX {
                 return Poll::Ready(Ok(count));
             }
-            if self.received.is_empty() && self.poll_receive(socket, context, room)?.is_pending() {
+            if self.received.is_empty() && self.poll_receive(socket, context, spare)?.is_pending() {
                 self.received = BytesMut::new();
                 return if count > 0 {
                     Poll::Ready(Ok(count))

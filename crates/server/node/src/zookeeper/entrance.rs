@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot::{Sender, channel};
 use tracing::{info, warn};
 
-use super::Standing;
+use super::Membership;
 use super::client::Client;
 use crate::os::clock::Clock;
 use crate::os::{host, limits, thread};
@@ -62,7 +62,7 @@ pub(super) fn address(start: &ZooKeeperStart) -> Result<Address, String> {
 /// # Errors
 ///
 /// Returns a message with the problem and its fix.
-pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
+pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), String> {
     let address = address(&start)?;
     let seed = limits::seed().map_err(|error| format!("cannot generate random bytes: {error}"))?;
     let signal_guard = end_on_signals().map_err(|error| format!("cannot start threads: {error}"))?;
@@ -86,13 +86,13 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Standing), String> {
     for warning in warnings {
         warn!("{warning}");
     }
-    let standing = Standing {
+    let membership = Membership {
         client: entrance.client,
         _signal_guard: signal_guard,
         member,
         controllers,
     };
-    Ok((config, standing))
+    Ok((config, membership))
 }
 
 struct Entrance {

@@ -31,7 +31,7 @@ const SOON: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member of a cluster, and its session.
-pub struct Standing {
+pub struct Membership {
     client: Client,
     /// Handles signals until the node itself does.
     _signal_guard: tokio::sync::oneshot::Sender<()>,
@@ -39,7 +39,7 @@ pub struct Standing {
     pub(crate) controllers: Addresses,
 }
 
-impl Standing {
+impl Membership {
     /// Advice for a port that is already in use.
     pub(crate) fn remedy(&self, port: u16) -> String {
         let own = &self.member.running;
@@ -77,12 +77,12 @@ impl Keeper {
 }
 
 /// Maintains the node's registration in ZooKeeper while it runs.
-pub(crate) fn keep(edge: Arc<Edge>, standing: Standing) -> std::io::Result<Keeper> {
+pub(crate) fn keep(edge: Arc<Edge>, membership: Membership) -> std::io::Result<Keeper> {
     let (stop, stopped) = channel();
     let (end, ended) = channel();
-    let Standing {
+    let Membership {
         mut client, member, ..
-    } = standing;
+    } = membership;
     client.time_limit = TIMEOUT;
     let mut register = Register::new(Box::new(ThisNode(edge.broker.clone())), member);
     let work = move || {

@@ -134,8 +134,8 @@ impl OldCluster for InZooKeeper {
 
     fn enter(self: Box<Self>) -> Result<(), String> {
         self.client.close();
-        let (_, standing) = enter(self.start)?;
-        standing.client.close();
+        let (_, membership) = enter(self.start)?;
+        membership.client.close();
         Ok(())
     }
 }

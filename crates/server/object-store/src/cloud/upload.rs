@@ -132,10 +132,10 @@ impl Upload for CloudUpload {
                 if self.buffer.len() == part_bytes {
                     self.send_part().await?;
                 }
-                let room = part_bytes - self.buffer.len();
-                self.buffer.reserve_exact(room);
+                let free_bytes = part_bytes - self.buffer.len();
+                self.buffer.reserve_exact(free_bytes);
                 self.buffer
-                    .extend_from_slice(&bytes.split_to(room.min(bytes.len())));
+                    .extend_from_slice(&bytes.split_to(free_bytes.min(bytes.len())));
             }
             Ok(())
         })

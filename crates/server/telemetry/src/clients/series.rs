@@ -94,15 +94,15 @@ impl AllSeries {
     fn put(&mut self, instance: Uuid, point: &Point<'_>) -> Option<()> {
         let client = self.clients.get_mut(&instance)?;
         let name = names::metric(point.name, point.suffix);
-        let room = SERIES_BYTES_MAX.saturating_sub(name.len());
-        let labels = labels(point.attributes.as_deref()?, room)?;
+        let capacity = SERIES_BYTES_MAX.saturating_sub(name.len());
+        let labels = labels(point.attributes.as_deref()?, capacity)?;
         if name == INFO {
             return None;
         }
-        let has_room = client.count < CLIENT_SERIES_MAX && self.count < NODE_SERIES_MAX;
+        let has_capacity = client.count < CLIENT_SERIES_MAX && self.count < NODE_SERIES_MAX;
         let family = match self.families.get_mut(name.as_str()) {
             Some(family) => family,
-            None if !has_room => return None,
+            None if !has_capacity => return None,
             None => {
                 let new = OfFamily {
                     kind: point.kind,
@@ -125,7 +125,7 @@ impl AllSeries {
                 };
                 return Some(());
             }
-            _ if !has_room => return None,
+            _ if !has_capacity => return None,
             Some((series, Err(at))) => series.insert(at, (labels.into(), point.number.first())),
             None => {
                 let series = vec![(labels.into(), point.number.first())];

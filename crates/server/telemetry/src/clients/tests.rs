@@ -144,11 +144,11 @@ fn a_client_pushes_once_an_interval_and_nothing_after_its_last_push() {
         ..push
     };
     assert_eq!(send(&damaged, 5600), Err(ErrorCode::InvalidRecord));
-    let nobody = Push {
+    let anonymous = Push {
         instance: Uuid::ZERO,
         ..push
     };
-    assert_eq!(send(&nobody, 6600), Err(ErrorCode::InvalidRequest));
+    assert_eq!(send(&anonymous, 6600), Err(ErrorCode::InvalidRequest));
 
     let last = Push {
         is_last: true,

@@ -62,8 +62,8 @@ pub fn read(bytes: &[u8]) -> Result<Data<'_>, Malformed> {
         let of_resource = of_resource?;
         for resource in all(of_resource, 1) {
             let attributes = attributes(resource?, 1)?.unwrap_or_default();
-            let room = ATTRIBUTES_MAX - data.resource.len();
-            data.resource.extend(attributes.into_iter().take(room));
+            let capacity = ATTRIBUTES_MAX - data.resource.len();
+            data.resource.extend(attributes.into_iter().take(capacity));
         }
         for of_scope in all(of_resource, 2) {
             for metric in all(of_scope?, 2) {

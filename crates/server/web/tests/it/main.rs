@@ -83,7 +83,7 @@ fn what_is_too_large_is_refused() {
     assert!(round_trip(&server, "what?\r\n\r\n").starts_with("HTTP/1.1 400 "));
 }
 
-fn with_room_for(connections_max: usize) -> Server {
+fn with_connection_limit(connections_max: usize) -> Server {
     let options = Options {
         connections_max,
         ..Options::named("test")
@@ -110,7 +110,7 @@ fn stalled_connections_do_not_lock_out_new_ones() {
         begin_post,
     ];
     for stall in stalls {
-        let server = with_room_for(3);
+        let server = with_connection_limit(3);
         let _stalled: Vec<TcpStream> = (0..10).map(|_| stall(&server)).collect();
         assert!(round_trip(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));
     }
@@ -118,7 +118,7 @@ fn stalled_connections_do_not_lock_out_new_ones() {
 
 #[test]
 fn an_idle_connection_is_evicted_before_a_busy_one() {
-    let server = with_room_for(2);
+    let server = with_connection_limit(2);
     let mut busy = begin_post(&server);
     let mut idle = send(&server, "");
     assert!(round_trip(&server, &get("localhost")).starts_with("HTTP/1.1 200 "));

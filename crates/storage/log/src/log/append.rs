@@ -92,7 +92,7 @@ impl Log {
         let (first, last) = (*first.header(), *last.header());
         if self.is_start_within(&first) {
             self.check_offsets(batches, first.base_offset())?;
-            self.make_room_before_start(first.base_offset(), now)?;
+            self.prepare_segment_before_start(first.base_offset(), now)?;
         } else {
             self.check_offsets(batches, self.log_end())?;
         }
@@ -128,10 +128,10 @@ impl Log {
 
     /// Prepares the segment of an empty log for a batch that begins at `base`, before the log start offset, which stays
     /// the same. (Kafka: `UnexpectedAppendOffsetException`.)
-    fn make_room_before_start(&mut self, base: Offset, now: Now) -> Result<(), Fault> {
+    fn prepare_segment_before_start(&mut self, base: Offset, now: Now) -> Result<(), Fault> {
         reached("the first batch of a copy begins before the log start");
-        let has_room = self.active.size() == 0 && self.active.base() <= base;
-        if has_room {
+        let is_reusable = self.active.size() == 0 && self.active.base() <= base;
+        if is_reusable {
             // an earlier append has failed after this
             Ok(())
         } else {

@@ -95,7 +95,7 @@ pub(crate) struct Segment {
     /// Whether this is the output of a cleaning, whose files have the suffix `.cleaned`.
     is_cleaned: AtomicBool,
     /// Whether the log file is longer than its batches (`preallocate`). The rest is zeros, until the segment is closed.
-    has_room: AtomicBool,
+    is_preallocated: AtomicBool,
     /// The next offset relative to `base` in the upper half, the size of the log file in the lower half. In one word,
     /// readers always see two values that belong together.
     end: AtomicU64,
@@ -130,7 +130,7 @@ impl Segment {
             base,
             is_planned: AtomicBool::new(false),
             is_cleaned: AtomicBool::new(false),
-            has_room: AtomicBool::new(false),
+            is_preallocated: AtomicBool::new(false),
             end: AtomicU64::new(0),
             last: AtomicU64::new(NO_BATCH),
             log: KeptFile::default(),
@@ -169,7 +169,7 @@ impl Segment {
         let log = empty(FileKind::Log)?;
         if options.preallocate {
             log.set_len(options.segment_bytes.into())?;
-            segment.has_room.store(true, Ordering::Release);
+            segment.is_preallocated.store(true, Ordering::Release);
         }
         segment.keep(FileKind::Log, || Ok(log))?;
         Ok(segment)

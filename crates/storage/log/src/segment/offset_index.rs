@@ -108,7 +108,7 @@ impl OffsetIndex {
         self.count.store(count, Ordering::Release);
     }
 
-    /// Adds an entry at the end. Only the writer calls this, after `Segment::make_index_room`.
+    /// Adds an entry at the end. Only the writer calls this, after `Segment::write_index_buffers`.
     pub(crate) fn append(&self, entry: OffsetEntry) {
         let ring = self
             .ring

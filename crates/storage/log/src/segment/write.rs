@@ -150,7 +150,7 @@ impl Segment {
         let Some(last) = batches.last() else {
             return Ok(());
         };
-        self.make_index_room(batches.len())?;
+        self.write_index_buffers(batches.len())?;
         let (_, position) = self.end();
         let file = self.log_file()?;
         let written = file.write_all_at(parts, u64::from(position));
@@ -213,7 +213,7 @@ impl Segment {
 
     /// Writes the index entries that are only in memory, so that there is room for the next ones. If this fails, the
     /// batch is not in the file yet.
-    fn make_index_room(&self, batches: usize) -> io::Result<()> {
+    fn write_index_buffers(&self, batches: usize) -> io::Result<()> {
         if self.offsets.is_buffer_full() || (batches > 1 && self.offsets.has_unwritten()) {
             self.offsets.write(&*self.offsets_file()?)?;
         }
@@ -243,7 +243,7 @@ impl Segment {
     /// Completes the segment. The time index gets the largest timestamp, both indexes are written, and preallocated
     /// space is released.
     pub(crate) fn seal(&self) -> io::Result<()> {
-        if self.has_room.swap(false, Ordering::AcqRel) {
+        if self.is_preallocated.swap(false, Ordering::AcqRel) {
             let file = self.log_file()?;
             file.set_len(self.size().into())?;
             self.log.note_written();

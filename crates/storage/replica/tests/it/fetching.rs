@@ -82,14 +82,14 @@ impl Machine {
 
     fn log(&mut self, command: &Command) {
         let throttled: Option<bool> = command.find("throttled");
-        let standing = LogState {
+        let log_state = LogState {
             log_end: Offset(command.get("end")),
             log_start: Offset(command.find("start").unwrap_or(0)),
             last_epoch: command.find("epoch").map(Epoch),
             has_quota: throttled.is_some(),
             throttled: throttled.unwrap_or(false),
         };
-        self.logs.insert(command.word(0), standing);
+        self.logs.insert(command.word(0), log_state);
     }
 
     fn next(&mut self, now: Instant) -> String {

@@ -211,7 +211,7 @@ impl World {
         }
         if node.order.is_none() {
             let reader = node.partition.reader();
-            let standing = LogState {
+            let log_state = LogState {
                 log_end: reader.log_end(),
                 log_start: reader.log_start(),
                 last_epoch: reader.latest_epoch(),
@@ -219,7 +219,7 @@ impl World {
                 throttled: false,
             };
             let (_, fetcher) = node.fetcher.as_mut().unwrap();
-            node.order = fetcher.next(now.mono, |_| Some(standing));
+            node.order = fetcher.next(now.mono, |_| Some(log_state));
         } else if node.reply.is_none() {
             let order = node.order.clone().unwrap();
             let there = self.nodes.get(&leader.0).filter(|n| n.alive && !lost);

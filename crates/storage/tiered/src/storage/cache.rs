@@ -154,7 +154,7 @@ impl Cache {
     /// Starts the downloads that have room. Call this last.
     pub fn end(&mut self) -> Effects {
         // New loans displace cached entries.
-        self.make_room(0);
+        self.evict_to_fit(0);
         self.admit();
         let is_blocked = !self.queue.is_empty() && self.downloads < self.limits.downloads_max;
         self.effects.needs_timer = is_blocked && !self.has_timer;
@@ -239,10 +239,10 @@ impl Cache {
     /// Starts a download that no reader waits for yet, if that leaves room for those that do.
     pub fn request_ahead(&mut self, job: Job) -> Option<Found> {
         let needed = self.unevictable() + job.cost();
-        let has_room = needed <= self.bytes_max / 4 * 3
+        let has_capacity = needed <= self.bytes_max / 4 * 3
             && self.queue.is_empty()
             && self.downloads < self.limits.downloads_max.div_ceil(4) * 3;
-        has_room.then(|| self.request(job).ok()).flatten()
+        has_capacity.then(|| self.request(job).ok()).flatten()
     }
 
     pub fn finish(&mut self, download: &Download, outcome: &Outcome) {
@@ -263,7 +263,7 @@ impl Cache {
         } else {
             self.rank(download.key, Class::Metadata, self.now);
         }
-        self.make_room(0);
+        self.evict_to_fit(0);
     }
 
     /// Shortens the leases of the extents that a reader has received up to their end, because it has received `range`.
@@ -304,7 +304,7 @@ impl Cache {
             loan: Weak::new(),
         };
         self.shorten_lease(key, DELIVERED_LEASE);
-        if !self.make_room(entry.cost) {
+        if !self.evict_to_fit(entry.cost) {
             self.remove(key);
         }
         let key = (segment, Part::Records(position));
@@ -360,7 +360,7 @@ impl Cache {
         // The short leases of delivered bytes end by themselves.
         let from = (Class::Leased, self.now + DELIVERED_LEASE, u64::MAX);
         let to = (Class::Leased, self.now + (LEASE - IDLE_LEASE), u64::MAX);
-        while !self.make_room(cost) {
+        while !self.evict_to_fit(cost) {
             let Some((_, key)) = self.ranks.range(from..to).next() else {
                 return false;
             };
@@ -391,7 +391,7 @@ impl Cache {
     }
 
     /// Evicts entries until `cost` fits. If it cannot fit, nothing is evicted.
-    fn make_room(&mut self, cost: usize) -> bool {
+    fn evict_to_fit(&mut self, cost: usize) -> bool {
         if self.unevictable() + cost > self.bytes_max {
             return false;
         }

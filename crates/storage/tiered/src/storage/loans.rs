@@ -39,7 +39,7 @@ impl Loans {
     }
 
     /// How many more bytes responses may hold.
-    pub fn room(&self) -> usize {
+    pub fn available(&self) -> usize {
         self.bytes_max.saturating_sub(self.bytes.load(Relaxed))
     }
 

@@ -211,7 +211,7 @@ impl RemoteStorage {
 
     /// Whether unsent responses hold so much of the cache that only small reads are served.
     pub fn is_short_of_memory(&self) -> bool {
-        lock(&self.0.cache).loans.room() == 0
+        lock(&self.0.cache).loans.available() == 0
     }
 
     /// Reads batches, and starts to read ahead. `next` is the segment that a sequential reader needs afterwards. The

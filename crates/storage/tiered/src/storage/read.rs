@@ -166,8 +166,8 @@ impl<'a> Read<'a> {
     /// Takes bytes from the cache, at least `needed` if it has them, and selects batches from them.
     fn step(&mut self, needed: usize) -> Result<Step, Invalid> {
         if self.scan.range.at_least_one {
-            let room = lock(&self.shared.cache).loans.room().max(SMALL_READ_BYTES);
-            self.scan.range.bytes_max = room.min(self.scan.range.bytes_max as usize) as u32;
+            let available = lock(&self.shared.cache).loans.available().max(SMALL_READ_BYTES);
+            self.scan.range.bytes_max = available.min(self.scan.range.bytes_max as usize) as u32;
         }
         let goal = needed.max(self.response_bytes()) + LOG_OVERHEAD_BYTES;
         // A single extent is shared instead of copied, which is worth a somewhat shorter response.
@@ -301,7 +301,7 @@ impl<'a> Read<'a> {
         let bytes = self.held.slice(..returned.len());
         let mut cache = lock(&self.shared.cache);
         let loans = cache.loans.clone();
-        let may_pin = bytes.len() >= self.pinned / 8 && self.pinned <= loans.room();
+        let may_pin = bytes.len() >= self.pinned / 8 && self.pinned <= loans.available();
         if let Some(shared) = cache.lend(self.key, returned.start, &bytes, may_pin) {
             return shared;
         }

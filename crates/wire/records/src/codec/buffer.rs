@@ -21,7 +21,7 @@ impl Buffer {
     }
 
     /// Room for `bytes` bytes of output.
-    pub(super) fn room(&mut self, bytes: usize) -> &mut [u8] {
+    pub(super) fn reserve(&mut self, bytes: usize) -> &mut [u8] {
         if self.0.len() < bytes {
             self.0 = vec![0; bytes];
         }
@@ -29,7 +29,7 @@ impl Buffer {
     }
 
     pub(super) fn window(&mut self) -> &mut [u8] {
-        self.room(WINDOW_BYTES)
+        self.reserve(WINDOW_BYTES)
     }
 
     #[inline]

@@ -153,11 +153,11 @@ impl<'a> Unlz4<'a> {
         }
         let block = self.take(length)?;
         let size = if word & UNCOMPRESSED_BLOCK != 0 {
-            buffer.room(length).copy_from_slice(block);
+            buffer.reserve(length).copy_from_slice(block);
             length
         } else {
-            let room = length.saturating_mul(RATIO_MAX).min(self.block_bytes_max);
-            lz4::block::decompress_to_buffer(block, Some(room as i32), buffer.room(room))?
+            let capacity = length.saturating_mul(RATIO_MAX).min(self.block_bytes_max);
+            lz4::block::decompress_to_buffer(block, Some(capacity as i32), buffer.reserve(capacity))?
         };
         if self.block_checksums && self.take_u32()? != xxh32(block, 0) {
             return Err(corrupt("invalid LZ4 block checksum"));
@@ -221,8 +221,8 @@ impl Lz4 {
     fn flush_block(&mut self) -> io::Result<()> {
         let length_at = self.out.len();
         let block_at = length_at + 4;
-        let room = lz4::block::compress_bound(self.pending.len())?;
-        self.out.resize(block_at + room, 0);
+        let capacity = lz4::block::compress_bound(self.pending.len())?;
+        self.out.resize(block_at + capacity, 0);
         let mut length = lz4::block::compress_to_buffer(
             &self.pending,
             Some(self.mode),

@@ -80,7 +80,7 @@ impl<'a> Unsnap<'a> {
             if length > block.len().saturating_mul(RATIO_MAX) {
                 return Err(corrupt("snappy block claims more than it can hold"));
             }
-            let size = snap::raw::Decoder::new().decompress(block, buffer.room(length));
+            let size = snap::raw::Decoder::new().decompress(block, buffer.reserve(length));
             if size.map_err(io::Error::other)? > 0 {
                 return Ok(length);
             }
@@ -127,8 +127,8 @@ impl Snap {
     fn flush_block(&mut self) -> io::Result<()> {
         let length_at = self.out.len();
         let block_at = length_at + 4;
-        let room = snap::raw::max_compress_len(self.pending.len());
-        self.out.resize(block_at + room, 0);
+        let capacity = snap::raw::max_compress_len(self.pending.len());
+        self.out.resize(block_at + capacity, 0);
         let length = self
             .encoder
             .compress(&self.pending, &mut self.out[block_at..])

@@ -47,8 +47,8 @@ fn use_new(at: &str, format_output: &str) -> Result<(), String> {
     let read = ["kafka-console-consumer", "--topic", "plain"];
     let all = ["--from-beginning", "--max-messages", "301"];
     let committed = ["--isolation-level", "read_committed"];
-    let most = ["--timeout-ms", "60000"];
-    let read = tool(&[&read[..], &all, &committed, &most, &there].concat())?;
+    let timeout_args = ["--timeout-ms", "60000"];
+    let read = tool(&[&read[..], &all, &committed, &timeout_args, &there].concat())?;
     if read.lines().count() != 301 {
         return Err(format!("{} of 301 records", read.lines().count()));
     }

@@ -66,8 +66,8 @@ fn copy(from: &Path, to: &Path) -> Result<(), String> {
 fn check(at: &str) -> Result<(), String> {
     let there = ["--bootstrap-server", at, "--topic", "plain"];
     let all = ["--from-beginning", "--max-messages", "301"];
-    let most = ["--timeout-ms", "60000"];
-    let read = tool(&[&["kafka-console-consumer"], &there[..], &all, &most].concat())?;
+    let timeout_args = ["--timeout-ms", "60000"];
+    let read = tool(&[&["kafka-console-consumer"], &there[..], &all, &timeout_args].concat())?;
     match read.lines().count() {
         301 => Ok(()),
         count => Err(format!("{count} of 301 records")),

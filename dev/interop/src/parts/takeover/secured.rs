@@ -49,8 +49,8 @@ fn by_password() -> Result<(), String> {
     let mut olds = ToolHost::start_with("2.5.0", &options)?;
     let user = format!("SCRAM-SHA-256=[password={PASSWORD}]");
     let there = ["--zookeeper", &connect, "--alter", "--add-config", &user];
-    let whom = ["--entity-type", "users", "--entity-name", "admin"];
-    olds.ok("kafka-configs", &[&there[..], &whom].concat(), "")?;
+    let entity = ["--entity-type", "users", "--entity-name", "admin"];
+    olds.ok("kafka-configs", &[&there[..], &entity].concat(), "")?;
 
     let mut nodes = Vec::new();
     let mut inner = Vec::new();
@@ -153,8 +153,8 @@ fn read(at: &str, expected: usize) -> Result<(), String> {
     let there = ["--bootstrap-server", at, "--topic", "plain"];
     let count = expected.to_string();
     let all = ["--from-beginning", "--max-messages", &count];
-    let most = ["--timeout-ms", "60000"];
-    let read = tool(&[&["kafka-console-consumer"], &there[..], &all, &most].concat())?;
+    let timeout_args = ["--timeout-ms", "60000"];
+    let read = tool(&[&["kafka-console-consumer"], &there[..], &all, &timeout_args].concat())?;
     match read.lines().count() {
         count if count == expected => Ok(()),
         count => Err(format!("{count} of {expected} records")),

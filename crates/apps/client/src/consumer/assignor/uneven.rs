@@ -133,17 +133,17 @@ impl<'a> BalancedAssignment<'a> {
         if loads[1] <= loads[0] + 1 {
             return true;
         }
-        let mut most: BTreeMap<&Str, usize> = BTreeMap::new();
+        let mut max: BTreeMap<&Str, usize> = BTreeMap::new();
         for (tp, at) in &self.owners {
-            let most = most.entry(&tp.0).or_default();
-            *most = self.partition_count(*at).max(*most);
+            let max = max.entry(&tp.0).or_default();
+            *max = self.partition_count(*at).max(*max);
         }
-        most.into_iter().all(|(topic, most)| {
+        max.into_iter().all(|(topic, max)| {
             let least = self.subscribers[topic]
                 .iter()
                 .map(|at| self.partition_count(*at))
                 .min();
-            least.is_none_or(|least| most <= least + 1)
+            least.is_none_or(|least| max <= least + 1)
         })
     }
 

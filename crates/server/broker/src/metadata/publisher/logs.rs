@@ -20,7 +20,7 @@ const STRAYS_NAMED_MAX: usize = 3;
 
 impl Publisher {
     /// The metadata may name the directory of a move that was cancelled since.
-    pub(super) fn mend_directory(
+    pub(super) fn reconcile_directory(
         &self,
         id: TopicIdPartition,
         hosted: &Hosted,

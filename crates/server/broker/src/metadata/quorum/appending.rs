@@ -146,7 +146,7 @@ impl Quorum {
             }
             Undone::Full => {
                 reached("the active controller's disk is full");
-                self.begins_anew_at = Some(now.mono + FULL_PAUSE);
+                self.resume_at = Some(now.mono + FULL_PAUSE);
                 ErrorCode::KafkaStorageError
             }
         };
@@ -169,14 +169,14 @@ impl Quorum {
             .on_elected(epoch.0, image, self.in_transaction, next, now);
         self.append(decision, None, now, out)?;
         // The record that ends the transaction may not have fit on the disk.
-        self.in_transaction &= self.begins_anew_at.is_some();
+        self.in_transaction &= self.resume_at.is_some();
         Ok(())
     }
 
     /// Resumes after the disk was full. The controller assumes that its failed writes, such as expiring a broker's
     /// session, took effect, so it re-examines everything as at the start of its epoch.
-    pub(super) fn begin_anew(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
-        self.begins_anew_at = None;
+    pub(super) fn resume(&mut self, now: Now, out: &mut Outbox) -> Result<(), Fault> {
+        self.resume_at = None;
         match self.active {
             Some(epoch) => {
                 let image = self.controller.image().clone();

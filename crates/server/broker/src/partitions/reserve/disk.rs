@@ -131,8 +131,8 @@ impl Disk for ReservingDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let rename = || self.disk.rename(from, to);
         match (self.of(to), to.parent().map(use_of_dir)) {
-            (Some(reserve), Some(Use::Metadata)) => reserve.make_room_for(Use::Metadata, rename),
-            (Some(reserve), _) => reserve.make_room_for(Use::Maintenance, rename),
+            (Some(reserve), Some(Use::Metadata)) => reserve.write_or_release(Use::Metadata, rename),
+            (Some(reserve), _) => reserve.write_or_release(Use::Maintenance, rename),
             (None, _) => rename(),
         }
     }
@@ -235,10 +235,10 @@ impl File for ReservingFile {
             return self.reserve.write_records(len, self.stripe, write);
         }
         if self.is_rewrite(position + len)? {
-            return self.reserve.make_room_for(Use::Maintenance, write);
+            return self.reserve.write_or_release(Use::Maintenance, write);
         }
         self.reserve.admit(self.used, len)?;
-        self.reserve.make_room_for(self.used, write)
+        self.reserve.write_or_release(self.used, write)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -246,7 +246,7 @@ impl File for ReservingFile {
             longest.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
         let used = self.used.min(Use::Maintenance);
-        self.reserve.make_room_for(used, || self.file.set_len(len))
+        self.reserve.write_or_release(used, || self.file.set_len(len))
     }
 
     fn len(&self) -> io::Result<u64> {

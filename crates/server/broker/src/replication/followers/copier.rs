@@ -193,7 +193,7 @@ impl Copier {
         let (broker, role) = (&self.broker, self.role);
         let Some(order) = seat
             .fetcher
-            .next(now.mono, |id| standing(&broker.partitions, id, role, now))
+            .next(now.mono, |id| log_state(&broker.partitions, id, role, now))
         else {
             return;
         };
@@ -311,7 +311,7 @@ fn fetchers_of(view: &View) -> u16 {
     view.settings.threads.fetchers(view.layers().current()) as u16
 }
 
-fn standing(
+fn log_state(
     partitions: &Partitions,
     id: TopicIdPartition,
     role: Role,

@@ -183,7 +183,7 @@ impl Copied<'_> {
         self.hosted.traffic.replicated_in.add(copied_bytes);
         let high_watermark = Offset(data.high_watermark);
         let partitions = &self.broker.partitions;
-        let appended = partitions.making_room(self.id, self.hosted, now, || {
+        let appended = partitions.append_or_reclaim(self.id, self.hosted, now, || {
             self.hosted.partition.append_as_follower(
                 self.leader_epoch,
                 self.fetched_from,

@@ -150,7 +150,7 @@ impl<N: Node> Table<'_, N> {
         }
         let api = format!("{:?}", R::API_KEY);
         let _ = writeln!(self.text, "\n== {api} v{version}{what}");
-        self.write_outcomes(&outcomes, "with nothing", Who::Nobody, Who::Only);
+        self.write_outcomes(&outcomes, "with nothing", Who::NoGrants, Who::Only);
         self.write_outcomes(&outcomes, "with everything", Who::Everybody, Who::AllBut);
         let mut refusals: Vec<Json> = refusals.into_values().flatten().collect();
         refusals.dedup();

@@ -38,7 +38,7 @@ fn pattern(kind: ResourceType) -> (&'static str, PatternType) {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
-    Nobody,
+    NoGrants,
     Only(Right),
     Everybody,
     /// A user who is allowed everything except this.
@@ -50,7 +50,7 @@ impl Who {
     pub fn name(self) -> String {
         let of = |(kind, operation): Right| format!("{kind}-{operation}").to_lowercase();
         match self {
-            Who::Nobody => "nobody".into(),
+            Who::NoGrants => "nobody".into(),
             Who::Only(right) => format!("only-{}", of(right)),
             Who::Everybody => "everybody".into(),
             Who::AllBut(right) => format!("but-{}", of(right)),
@@ -61,7 +61,7 @@ impl Who {
         match self {
             Who::Only((kind, operation)) => format!("and {operation} on {kind}"),
             Who::AllBut((kind, operation)) => format!("but {operation} on {kind}"),
-            Who::Nobody | Who::Everybody => self.name(),
+            Who::NoGrants | Who::Everybody => self.name(),
         }
     }
 
@@ -81,7 +81,7 @@ impl Who {
         let kinds = ResourceType::ALL.iter().skip(1);
         let all = || kinds.map(|kind| acl(Permission::Allow, (*kind, AclOperation::All)));
         match self {
-            Who::Nobody => Vec::new(),
+            Who::NoGrants => Vec::new(),
             Who::Only(right) => vec![acl(Permission::Allow, right)],
             Who::Everybody => all().collect(),
             Who::AllBut(right) => all().chain([acl(Permission::Deny, right)]).collect(),
@@ -91,7 +91,7 @@ impl Who {
 
 pub fn everybody() -> impl Iterator<Item = Who> {
     let grants = || GRANTS.iter().copied();
-    let single = [Who::Nobody, Who::Everybody].into_iter();
+    let single = [Who::NoGrants, Who::Everybody].into_iter();
     single
         .chain(grants().map(Who::Only))
         .chain(grants().map(Who::AllBut))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{LogLimit, NoRoom, Timestamp};
+use milena_base::{LogLimit, WhenFull, Timestamp};
 use milena_http_client::{Client, Method, Options, Request};
 use milena_telemetry::Export;
 use tokio::task::spawn_blocking;
@@ -37,7 +37,7 @@ pub async fn watch(edge: Arc<Edge>) {
         ..Options::default()
     });
     let started = edge.clock.now().wall;
-    let failures = LogLimit::new(1, NoRoom::Log);
+    let failures = LogLimit::new(1, WhenFull::Log);
     let mut due = Instant::now();
     loop {
         due = (due + settings.interval).max(Instant::now());

@@ -95,7 +95,7 @@ fn usage(dir: &Dir) -> Result<Usage, Fault> {
 
 impl Partitions {
     /// Appends to a partition, retrying for as long as space can be freed.
-    pub(crate) fn making_room<T>(
+    pub(crate) fn append_or_reclaim<T>(
         &self,
         id: TopicIdPartition,
         hosted: &Hosted,
@@ -120,7 +120,7 @@ impl Partitions {
             if !is_full(&appended) {
                 return appended;
             }
-            let made = self.make_room(&droppable, index, &mut freeing, now);
+            let made = self.reclaim(&droppable, index, &mut freeing, now);
             if !made.map_err(AppendRefused::Fault)? {
                 return appended;
             }
@@ -128,7 +128,7 @@ impl Partitions {
     }
 
     /// Returns whether the append is worth another try.
-    fn make_room(
+    fn reclaim(
         &self,
         droppable: &BTreeSet<Uuid>,
         index: usize,
