@@ -1,7 +1,7 @@
 //! Replaces `registry.rs` in a build without the feature `schema-registry`.
 
 use milena_config::NodeConfig;
-use milena_console::{Own, SchemaSource};
+use milena_console::{NodeListener, SchemaSource};
 use milena_node::Ready;
 
 const OMITTED: &str = "this binary was built without the feature schema-registry";
@@ -11,7 +11,7 @@ pub struct Registry {
     never: std::convert::Infallible,
 }
 
-pub fn start(config: &NodeConfig, _: &[Own], _: &Ready) -> Result<Option<Registry>, String> {
+pub fn start(config: &NodeConfig, _: &[NodeListener], _: &Ready) -> Result<Option<Registry>, String> {
     match config.text("schema.registry.listener").map(str::trim) {
         None | Some("") => Ok(None),
         Some(_) => Err(OMITTED.into()),

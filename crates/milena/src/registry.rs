@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use milena_client::{ClientConfig, Error};
 use milena_config::{NodeConfig, Properties};
-use milena_console::{Connector, Own, SchemaSource};
+use milena_console::{Connector, NodeListener, SchemaSource};
 use milena_node::Ready;
 pub use milena_registry::service::Registry;
-use milena_registry::service::{ClusterUsers, LoggingIn, Settings, Users};
+use milena_registry::service::{ClusterUsers, LoginFuture, Settings, Users};
 use milena_tools::settings;
 
 use crate::local::with_remedy_if_in_use;
@@ -22,7 +22,7 @@ type Keys = BTreeMap<String, String>;
 const PREFIX: &str = "schema.registry.";
 /// The listener's own TLS keys start with this.
 const TLS_PREFIX: &str = "listener.name.schema-registry.";
-const OTHER_PORT: &str = "Choose another port with --override schema.registry.listener=HOST:PORT, or with that key in \
+const PORT_HINT: &str = "Choose another port with --override schema.registry.listener=HOST:PORT, or with that key in \
                           the properties file; --port does not move it.";
 const USAGE: &str = "\
 Runs a schema registry for any Kafka cluster.
@@ -51,7 +51,7 @@ impl Users for NodeUsers {
         self.has_acls
     }
 
-    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoggingIn<'a> {
+    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoginFuture<'a> {
         Box::pin(async move {
             self.connector.check_access().map_err(Error::Config)?;
             if let Some((user, password)) = login {
@@ -65,7 +65,7 @@ impl Users for NodeUsers {
 }
 
 /// Starts the registry if `schema.registry.listener` is set.
-pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<Registry>, String> {
+pub fn start(config: &NodeConfig, own: &[NodeListener], ready: &Ready) -> Result<Option<Registry>, String> {
     let text = |key: &str| config.text(key).unwrap_or_default().trim();
     if text("schema.registry.listener").is_empty() {
         return Ok(None);
@@ -111,7 +111,7 @@ pub fn start(config: &NodeConfig, own: &[Own], ready: &Ready) -> Result<Option<R
     )
     .inspect(|registry| ready.metrics.add(registry.metrics()))
     .map(Some)
-    .map_err(|error| with_remedy_if_in_use(error, OTHER_PORT))
+    .map_err(|error| with_remedy_if_in_use(error, PORT_HINT))
 }
 
 /// The client properties with which this broker connects to the others.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use milena_auth::jaas::JaasFile;
 use milena_base::{Prng, Uuid};
 use milena_config::{NodeConfig, Properties};
-use milena_console::{Console, Own};
+use milena_console::{Console, NodeListener};
 use milena_disk::{Disk, OsDisk};
 use milena_node::zookeeper::Membership;
 use milena_node::{Clock, Ready};
@@ -221,8 +221,8 @@ fn start_apps(
     ready: &Ready,
 ) -> (Option<Console>, Result<Option<registry::Registry>, String>) {
     let listeners = ready.addresses.iter().zip(&ready.bound);
-    let own = listeners.map(|(advertised, (name, host, port))| Own::new(name, advertised, (host, *port)));
-    let own: Vec<Own> = own.collect();
+    let own = listeners.map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)));
+    let own: Vec<NodeListener> = own.collect();
     let registry = registry::start(config, &own, ready)
         .map_err(|reason| format!("cannot start the schema registry: {reason}"))
         .inspect_err(|error| tracing::error!("{error}"));

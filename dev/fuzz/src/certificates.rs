@@ -13,14 +13,14 @@ const STORE: &str = include_str!("../../../crates/security/tls/tests/stores/serv
 /// A day on which all the certificates are valid.
 const NOW: Duration = Duration::from_secs(1_700_000_000);
 
-struct Place {
+struct Fixture {
     tls: ServerTls,
     examples: Vec<Vec<u8>>,
 }
 
-fn place() -> &'static Place {
-    static PLACE: OnceLock<Place> = OnceLock::new();
-    PLACE.get_or_init(|| {
+fn place() -> &'static Fixture {
+    static FIXTURE: OnceLock<Fixture> = OnceLock::new();
+    FIXTURE.get_or_init(|| {
         let own_key = KeyPair::generate().expect("there is randomness");
         let root_key = KeyPair::from_pem(STORE).expect("it has a key");
         let between_key = &root_key;
@@ -50,7 +50,7 @@ fn place() -> &'static Place {
         };
         let no_file = |_: &std::path::Path| Err(std::io::ErrorKind::NotFound.into());
         let tls = ServerTls::new(&keys, &no_file).expect("it has what it needs");
-        Place { tls, examples }
+        Fixture { tls, examples }
     })
 }
 

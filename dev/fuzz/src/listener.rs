@@ -40,7 +40,7 @@ pub fn logins(more: &str, system: SystemProperties) -> Arc<ServerLogins> {
     let properties = Properties::parse(format!("{NODE}{more}").as_bytes());
     let config = NodeConfig::from_properties(&properties.expect("they are properties"));
     let config = config.expect("a node's").0.with_system_properties(system);
-    let kerberos: Arc<dyn Kerberos> = Arc::new(OpenRealm);
+    let kerberos: Arc<dyn Kerberos> = Arc::new(StubKerberos);
     let logins = ServerLogins::new(&config, "SASL_PLAINTEXT", [1; 32], &kerberos);
     Arc::new(logins.expect("every mechanism has what it needs"))
 }
@@ -81,14 +81,14 @@ pub fn now() -> Now {
 
 /// A Kerberos stub that accepts everything, so that inputs reach more code than with a real one.
 #[derive(Debug)]
-pub struct OpenRealm;
+pub struct StubKerberos;
 
 struct StubContext {
     peer: String,
     awaits: u8,
 }
 
-impl Kerberos for OpenRealm {
+impl Kerberos for StubKerberos {
     fn check_available(&self) -> Result<(), KerberosError> {
         Ok(())
     }

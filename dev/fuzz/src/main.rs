@@ -24,7 +24,7 @@ use targets::{TARGETS, Target};
 /// The default number of cases per target.
 const CASES: u64 = 10_000_000;
 /// The memory that a parser may use beyond twice its input size.
-const OWN_MEMORY_BYTES_MAX: u64 = 64 * 1024;
+const EXCESS_MEMORY_BYTES_MAX: u64 = 64 * 1024;
 
 struct Options {
     cases: u64,
@@ -93,7 +93,7 @@ fn run(target: &Target, options: &Options) -> u64 {
         let guard = PrintInputOnPanic(target.name, &input);
         let peak = peak_memory(|| (target.parse)(&input));
         let beyond = peak.bytes.saturating_sub(2 * input.len() as u64);
-        assert!(beyond <= OWN_MEMORY_BYTES_MAX, "it took {beyond} bytes");
+        assert!(beyond <= EXCESS_MEMORY_BYTES_MAX, "it took {beyond} bytes");
         std::mem::forget(guard);
         peak_max = peak_max.max(beyond);
     }

@@ -13,7 +13,7 @@ use milena_protocol::{
 };
 use milena_zookeeper::{Address, Session, digest};
 
-use crate::listener::OpenRealm;
+use crate::listener::StubKerberos;
 use crate::login::{nonce_in, with_nonce};
 
 const NEXT: &[u8] = b"\xfe\xfe";
@@ -40,7 +40,7 @@ fn logins() -> &'static [Logins] {
                     _ => return None,
                 })
             };
-            let kerberos: Arc<dyn Kerberos> = Arc::new(OpenRealm);
+            let kerberos: Arc<dyn Kerberos> = Arc::new(StubKerberos);
             let logins = Logins::new(&keys, [3; 32], &kerberos);
             logins.expect("whole").expect("a login is configured")
         });
@@ -181,7 +181,7 @@ pub fn receive_zookeeper(input: &[u8]) {
         let Some(next) = session.poll(now) else {
             return;
         };
-        if let Action::Prove(_, Some(challenge)) = next {
+        if let Action::Authenticate(_, Some(challenge)) = next {
             let proof = digest::prove(&challenge, "alice", "secret", "nonce");
             // Authentication is assumed to succeed here, so that the remaining input is parsed too.
             session.prove(proof.as_ref().map(|proof| proof.message.as_bytes()), now);

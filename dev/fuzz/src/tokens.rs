@@ -35,22 +35,22 @@ const HEADERS: [&str; 3] = [
 const HOUR_MS: u64 = 3_600_000;
 
 /// A listener that accepts signed tokens, and their only issuer.
-struct Place {
+struct Fixture {
     logins: Arc<ServerLogins>,
     refresher: Arc<dyn Refresher>,
     issuer: KeyPair,
     refreshes: AtomicU64,
 }
 
-impl Place {
-    fn new() -> Place {
+impl Fixture {
+    fn new() -> Fixture {
         let system = SystemProperties {
             oauth_urls: vec![URL.into()],
             ..SystemProperties::default()
         };
         let logins = logins(CHECKS, system);
         let refresher = logins.refreshers().next();
-        let place = Place {
+        let place = Fixture {
             refresher: refresher.expect("keys are to be asked for"),
             logins,
             issuer: KeyPair::generate_for(&PKCS_ED25519).expect("there is randomness"),
@@ -103,9 +103,9 @@ fn encode(bytes: &[u8]) -> String {
 }
 
 /// The keys of this one stay as they are.
-fn place() -> &'static Place {
-    static PLACE: OnceLock<Place> = OnceLock::new();
-    PLACE.get_or_init(Place::new)
+fn place() -> &'static Fixture {
+    static FIXTURE: OnceLock<Fixture> = OnceLock::new();
+    FIXTURE.get_or_init(Fixture::new)
 }
 
 pub fn tokens() -> Vec<Vec<u8>> {
@@ -144,8 +144,8 @@ pub fn keys() -> Vec<Vec<u8>> {
 }
 
 pub fn take_keys(input: &[u8]) {
-    static PLACE: OnceLock<Place> = OnceLock::new();
-    let place = PLACE.get_or_init(Place::new);
+    static FIXTURE: OnceLock<Fixture> = OnceLock::new();
+    let place = FIXTURE.get_or_init(Fixture::new);
     let Some((form, rest)) = input.split_first() else {
         return;
     };

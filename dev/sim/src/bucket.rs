@@ -13,7 +13,7 @@ use milena_tiered::{
     RecordRange, RemoteError, RemoteStorage, Runtime, SegmentMetadata, StorageSettings,
 };
 
-use crate::plan::{DELETION_REQUESTS, MICRO, Sign, StoreFault, Tiered, Time, UPLOAD_REQUESTS};
+use crate::plan::{DELETION_REQUESTS, MICRO, Trigger, StoreFault, Tiered, Time, UPLOAD_REQUESTS};
 use crate::world::{Event, World};
 
 /// The bucket of a cluster with tiered storage.
@@ -217,10 +217,10 @@ impl World {
         self.digest.word(after.bytes_uploaded);
         self.digest.word(after.bytes_downloaded);
         if after.puts > before.puts {
-            self.seen_on(Sign::Puts(after.puts % UPLOAD_REQUESTS), node);
+            self.seen_on(Trigger::Puts(after.puts % UPLOAD_REQUESTS), node);
         }
         if after.deletes > before.deletes {
-            self.seen_on(Sign::Deletes(after.deletes % DELETION_REQUESTS), node);
+            self.seen_on(Trigger::Deletes(after.deletes % DELETION_REQUESTS), node);
         }
     }
 

@@ -4,9 +4,9 @@ use milena_base::{Instant, Now, Timestamp};
 use milena_connection::Call;
 
 use crate::clients::{Actor, Cx, REQUEST_TIMEOUT, SentRequest};
-use crate::link::{Line, Waits};
+use crate::link::{ClientLink, Waiter};
 use crate::logins;
-use crate::net::Opener;
+use crate::net::Initiator;
 use crate::partition_checks::Check;
 use crate::plan::{MICRO, Time};
 use crate::serve::BROKER_PORT;
@@ -71,15 +71,15 @@ impl World {
                 wall: Timestamp(0),
             };
             let login = logins::of_client(&client.name, &self.nodes[node].config, at);
-            Line::new(options, login, node, BROKER_PORT)
+            ClientLink::new(options, login, node, BROKER_PORT)
         });
         let call = Call {
             request: sent.request,
             version_max: sent.version,
             deadline: now + REQUEST_TIMEOUT,
-            waits: Some(Waits::Actor(index, sent.tag)),
+            waits: Some(Waiter::Actor(index, sent.tag)),
         };
         line.link.call(call, now);
-        self.drive(Opener::Client { index, node });
+        self.drive(Initiator::Client { index, node });
     }
 }

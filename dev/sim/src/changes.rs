@@ -3,7 +3,7 @@
 use milena_base::{TopicPartition, Uuid};
 
 use crate::clients::admin::{AdminOp, topic_name, topics};
-use crate::plan::PASSING_TOPIC;
+use crate::plan::TRANSIENT_TOPIC;
 use crate::world::World;
 
 impl World {
@@ -27,7 +27,7 @@ impl World {
 
     /// Deletes this many quarters of the transient topic's readable records.
     pub fn trim(&mut self, quarters: u64) {
-        let Some(topic) = self.topic_id(PASSING_TOPIC) else {
+        let Some(topic) = self.topic_id(TRANSIENT_TOPIC) else {
             return;
         };
         let all = self.partitions().into_iter();
@@ -41,7 +41,7 @@ impl World {
             let offset = hosted.partition.high_watermark().0 * quarters as i64 / 4;
             self.partition_checks.trim(id.topic_id, offset);
             let name = TopicPartition::new(name.as_str(), id.partition);
-            self.request_admin_op(AdminOp::Trim(partition.leader as usize - 1, name, offset));
+            self.request_admin_op(AdminOp::DeleteRecords(partition.leader as usize - 1, name, offset));
         }
     }
 
@@ -62,6 +62,6 @@ impl World {
         let first = topic_name(0);
         let all = self.partitions();
         let count = all.iter().filter(|(_, name, _)| *name == first).count();
-        self.request_admin_op(AdminOp::Grow(first, count as i32 + 1));
+        self.request_admin_op(AdminOp::CreatePartitions(first, count as i32 + 1));
     }
 }

@@ -4,15 +4,15 @@ use milena_base::Offset;
 use milena_testkit::history::{self, Op, Rules};
 
 use crate::clients::admin::topics;
-use crate::node::Rot;
+use crate::node::Corruption;
 use crate::partition_checks::{Check, broken};
 use crate::plan::{MILLI, SECOND, Time};
 use crate::transaction_checks;
 use crate::world::{Event, Phase, World};
 
-const LOOK_EVERY: Time = 100 * MILLI;
+const CHECK_INTERVAL: Time = 100 * MILLI;
 /// Without faults, a cluster must serve and have its topics within this time.
-const BEGINS_WITHIN: Time = 60 * SECOND;
+const STARTS_WITHIN: Time = 60 * SECOND;
 /// After healing, the cluster must converge within this time.
 const CONVERGES_WITHIN: Time = 90 * SECOND;
 /// With this latency, a transaction takes seconds, so the clients need about as long again to finish their work.
@@ -47,7 +47,7 @@ impl World {
         if let Some(below) = below.filter(|_| self.nodes.iter().all(|n| n.live.is_some())) {
             self.quorum_checks.forget_images_below(below.0);
         }
-        self.at(self.now + LOOK_EVERY, Event::Look);
+        self.at(self.now + CHECK_INTERVAL, Event::Check);
     }
 
     fn starting(&mut self) {
@@ -64,7 +64,7 @@ impl World {
                     self.schedule_client(index);
                 }
             }
-        } else if self.now > BEGINS_WITHIN {
+        } else if self.now > STARTS_WITHIN {
             self.check(broken("it-begins", "not all nodes serve"));
         }
     }
@@ -85,7 +85,7 @@ impl World {
             for index in 0..self.clients.len() {
                 self.schedule_client(index);
             }
-        } else if self.now > 2 * BEGINS_WITHIN {
+        } else if self.now > 2 * STARTS_WITHIN {
             self.check(broken(
                 "it-begins",
                 format!("{whole} of {expected} partitions are whole"),
@@ -212,7 +212,7 @@ impl World {
         };
         let partitions = self.partitions();
         for node in &mut self.nodes {
-            let recovers = node.unrecovered && node.bad_dir_until == 0 && node.rot != Rot::Rotten;
+            let recovers = node.unrecovered && node.bad_dir_until == 0 && node.rot != Corruption::Corrupt;
             let live = node
                 .live
                 .as_ref()
@@ -230,7 +230,7 @@ impl World {
                 .all(|(_, _, p)| !p.replicas.contains(&id) || p.isr.contains(&id));
             node.unrecovered = !((registered || !node.config.is_broker()) && whole);
             if !node.unrecovered {
-                node.rot = Rot::Sound;
+                node.rot = Corruption::Intact;
             }
         }
     }

@@ -12,8 +12,8 @@ use milena_metadata::{Image, Partition};
 
 use crate::clients::admin::AdminOp;
 use crate::net::Host;
-use crate::node::{CATCH_UP, Ended, FOLLOWERS, Live, Node, Rot, mailbox_of};
-use crate::plan::{Cut, Kind, MILLI, Pick, SECOND, Time, Peers};
+use crate::node::{CATCH_UP, ExitKind, FOLLOWERS, Live, Node, Corruption, mailbox_of};
+use crate::plan::{Cut, Kind, MILLI, Target, SECOND, Time, Peers};
 use crate::world::{Event, World};
 
 /// The free bytes left on a filled disk.
@@ -34,9 +34,9 @@ impl World {
         }
         let fault = self.plan.faults[at].clone();
         let pick = match (fault.pick, partition) {
-            (Pick::Leader(_), Some(number)) => Pick::Leader(number),
-            (Pick::Follower(_), Some(number)) => Pick::Follower(number),
-            (Pick::Seen, Some(node)) => Pick::Node(node as usize),
+            (Target::Leader(_), Some(number)) => Target::Leader(number),
+            (Target::Follower(_), Some(number)) => Target::Follower(number),
+            (Target::Triggered, Some(node)) => Target::Node(node as usize),
             (pick, _) => pick,
         };
         let Some(node) = self.picked(pick) else {
@@ -72,7 +72,7 @@ impl World {
         all
     }
 
-    fn picked(&self, pick: Pick) -> Option<usize> {
+    fn picked(&self, pick: Target) -> Option<usize> {
         let chosen = |number: u64| {
             let all = self.partitions();
             let index = number.checked_rem(all.len() as u64)?;
@@ -85,13 +85,13 @@ impl World {
         };
         match pick {
             // A shrunk plan may have fewer nodes.
-            Pick::Node(node) => (node < self.nodes.len()).then_some(node),
-            Pick::Controller => self.controller(),
-            Pick::Seen => None,
-            Pick::LeaderOf(topic) => self.picked(Pick::Leader(first_of(topic)?)),
-            Pick::FollowerOf(topic) => self.picked(Pick::Follower(first_of(topic)?)),
-            Pick::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
-            Pick::Follower(number) => {
+            Target::Node(node) => (node < self.nodes.len()).then_some(node),
+            Target::Controller => self.controller(),
+            Target::Triggered => None,
+            Target::LeaderOf(topic) => self.picked(Target::Leader(first_of(topic)?)),
+            Target::FollowerOf(topic) => self.picked(Target::Follower(first_of(topic)?)),
+            Target::Leader(number) => usize::try_from(chosen(number)?.leader - 1).ok(),
+            Target::Follower(number) => {
                 let partition = chosen(number)?;
                 let others = partition
                     .replicas
@@ -119,8 +119,8 @@ impl World {
         let at = &self.nodes[node];
         let others = || self.nodes.iter().filter(|n| n.index != node);
         let loses = |n: &Node| {
-            let armed = matches!(n.armed, Some((Ended::Powerless, _)));
-            armed || n.loses_logs || n.unrecovered && n.ended == Ended::Powerless
+            let armed = matches!(n.armed, Some((ExitKind::PowerLoss, _)));
+            armed || n.loses_logs || n.unrecovered && n.ended == ExitKind::PowerLoss
         };
         if matches!(kind, Kind::BadDir { .. } | Kind::Move { .. }) && at.config.log_dirs().len() < 2
         {
@@ -128,19 +128,19 @@ impl World {
         }
         let needs_process = !matches!(
             kind,
-            Kind::Jump { .. }
+            Kind::ClockJump { .. }
                 | Kind::Slow { .. }
                 | Kind::Isolate { .. }
-                | Kind::Part { .. }
+                | Kind::CutLink { .. }
                 | Kind::Store { .. }
                 | Kind::Damage { .. }
                 | Kind::Voter
                 | Kind::Scale(_)
                 | Kind::Copy
-                | Kind::Remake { .. }
-                | Kind::Trim { .. }
+                | Kind::Recreate { .. }
+                | Kind::DeleteRecords { .. }
                 | Kind::Configure { .. }
-                | Kind::Grow
+                | Kind::AddPartition
                 | Kind::Permit { .. }
                 | Kind::Elect
                 | Kind::Reorder { .. }
@@ -152,11 +152,11 @@ impl World {
             return (!self.is_held_elsewhere(node))
                 .then_some("it holds the only copy of some data");
         }
-        let sound = self.nodes.iter().all(|n| n.rot == Rot::Sound);
+        let sound = self.nodes.iter().all(|n| n.rot == Corruption::Intact);
         let durable = self.plan.shape.flushed && sound;
         let risks_all = matches!(
             kind,
-            Kind::Replace { .. } | Kind::NoSpace { .. } | Kind::Rot { .. } | Kind::LyingDisk { .. }
+            Kind::Replace { .. } | Kind::NoSpace { .. } | Kind::Corrupt { .. } | Kind::LyingDisk { .. }
         );
         if durable && !risks_all {
             return None;
@@ -168,18 +168,18 @@ impl World {
             | Kind::BadDir { .. }
             | Kind::LyingDisk { .. }
             | Kind::NoSpace { .. }
-            | Kind::Rot { .. } => {
+            | Kind::Corrupt { .. } => {
                 // Corruption targets only data that another replica has.
-                let rots = matches!(kind, Kind::Rot { .. });
+                let rots = matches!(kind, Kind::Corrupt { .. });
                 let short = |n: &Node| n.is_out_of_space || n.is_full();
                 let dies = |n: &Node| n.armed.is_some() || short(n) || n.loses_logs && !rots;
                 let risky = others().any(|n| n.unrecovered || dies(n));
                 (risky || at.unrecovered).then_some("another has not recovered")
             }
             Kind::Kill { .. }
-            | Kind::Forget { .. }
+            | Kind::LoseCheckpoint { .. }
             | Kind::Io { sync: false }
-            | Kind::Full { .. } => others().any(loses).then_some("another has lost its power"),
+            | Kind::DiskFull { .. } => others().any(loses).then_some("another has lost its power"),
             _ => None,
         }
     }
@@ -198,12 +198,12 @@ impl World {
             Kind::Kill {
                 down,
                 at_call: Some(call),
-            } => self.arm(node, Ended::Killed, down, call),
+            } => self.arm(node, ExitKind::Killed, down, call),
             Kind::Power {
                 down,
                 at_call: Some(call),
             } => {
-                self.arm(node, Ended::Powerless, down, call);
+                self.arm(node, ExitKind::PowerLoss, down, call);
             }
             Kind::Restart { down } => self.stop(node, down),
             Kind::Replace { down } => {
@@ -215,7 +215,7 @@ impl World {
                 at.paused_until = at.paused_until.max(now + time);
             }
             Kind::Stall { mailbox, time } => self.stall(node, &[mailbox], time),
-            Kind::Rest { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
+            Kind::StallFetchers { time } => self.stall(node, &[FOLLOWERS, CATCH_UP], time),
             Kind::Isolate { peers, cut, time } => {
                 let nodes = self.nodes.len();
                 let others = match peers {
@@ -227,25 +227,25 @@ impl World {
                 let ways = others.flat_map(|other| ways(node, other, cut)).collect();
                 self.block(ways, time);
             }
-            Kind::Part { other, cut, time } => {
+            Kind::CutLink { other, cut, time } => {
                 let other = other % (self.nodes.len() + self.clients.len());
                 self.block(ways(node, other, cut), time);
             }
             Kind::Linger { time } => {
                 let ids = self.net.linger(node);
-                self.at(now + time, Event::Come(ids));
+                self.at(now + time, Event::ReleaseHeld(ids));
             }
             Kind::Reset => self.reset(node),
             Kind::Slow { factor, time } => {
                 self.net.set_slow(node, factor);
-                self.at(now + time, Event::Unslow(node));
+                self.at(now + time, Event::RestoreLatency(node));
             }
-            Kind::Jump { millis } => self.nodes[node].wall_offset = millis,
-            Kind::Full { time } => self.fill(node, time),
+            Kind::ClockJump { millis } => self.nodes[node].wall_offset = millis,
+            Kind::DiskFull { time } => self.fill(node, time),
             Kind::NoSpace { file } => self.fail_next_write(node, file),
             Kind::Io { sync } => self.fail_io(node, sync),
             Kind::BadDir { time } => self.break_dir(node, time),
-            Kind::Rot { which, time } => self.rot(node, which, time),
+            Kind::Corrupt { which, time } => self.rot(node, which, time),
             Kind::Move { partition } => self.move_replica(node, partition),
             Kind::Voter => self.change_voters(node),
             Kind::Elect => self.request_admin_op(AdminOp::Elect),
@@ -264,7 +264,7 @@ impl World {
                 is_everywhere,
                 time,
             } => self.break_store((!is_everywhere).then_some(node), fault, time),
-            Kind::RotSnapshots => self.rot_snapshots(node),
+            Kind::CorruptSnapshots => self.rot_snapshots(node),
             Kind::Damage { which, time } => self.damage_objects(which, time),
             Kind::Copy => self.copy_disk(node),
             Kind::LyingDisk { time } => self.lie_about_sync(node, time),
@@ -273,15 +273,15 @@ impl World {
                 order,
                 spread,
             } => self.blackout(node, loss, order, spread),
-            Kind::Forget {
+            Kind::LoseCheckpoint {
                 checkpoint,
                 is_older,
                 down,
             } => self.forget(node, checkpoint, is_older, down),
-            Kind::Remake { topic } => self.remake(topic),
-            Kind::Trim { quarters } => self.trim(quarters),
+            Kind::Recreate { topic } => self.remake(topic),
+            Kind::DeleteRecords { quarters } => self.trim(quarters),
             Kind::Configure { topic, key, value } => self.configure(topic, key, value),
-            Kind::Grow => self.grow(),
+            Kind::AddPartition => self.grow(),
             _ => unreachable!("it was dealt with"),
         }
     }
@@ -315,7 +315,7 @@ impl World {
         self.clients[0].actor.enqueue_admin_op(admin_op);
     }
 
-    fn arm(&mut self, node: usize, ended: Ended, down: Time, call: u64) {
+    fn arm(&mut self, node: usize, ended: ExitKind, down: Time, call: u64) {
         let at = &mut self.nodes[node];
         at.armed = Some((ended, down));
         at.disk.crash_at(call);
@@ -351,7 +351,7 @@ impl World {
             .expect("a disk tells its space");
         at.disk.set_quota(Some(space.total - space.free + FREE_BYTES));
         at.disk_failed = true;
-        self.at(self.now + time, Event::Unfill(node));
+        self.at(self.now + time, Event::FreeDisk(node));
     }
 
     pub fn unfill(&mut self, node: usize) {
@@ -393,7 +393,7 @@ impl World {
         at.unrecovered |= at.config.log_dirs().len() > 1;
         if sync {
             // The data of the failed fsync is only in the cache, so reboot the machine with the process.
-            at.armed = Some((Ended::Powerless, SECOND));
+            at.armed = Some((ExitKind::PowerLoss, SECOND));
             let life = at.life;
             self.at(self.now + 2 * SECOND, Event::Fail { node, life });
         }

@@ -26,14 +26,14 @@ use crate::life::{CLUSTER, machines};
 use crate::node::Node;
 use crate::partition_checks::{Check, broken};
 use crate::plan::{MILLI, Mistake, Plan, SECOND, StoreFault, Time};
-use crate::world::{Event, Failure, Figures, World};
+use crate::world::{Event, Failure, Stats, World};
 use crate::{Outcome, Transcript};
 
 /// The clusters take turns in steps of this length.
 const STEP: Time = 20 * MILLI;
 /// After this time without faults, a cluster has written a complete backup.
 const SETTLES_WITHIN: Time = 7 * SECOND;
-const BEGINS_WITHIN: Time = 60 * SECOND;
+const STARTS_WITHIN: Time = 60 * SECOND;
 const METADATA_LOG: &str = "/data/__cluster_metadata-0";
 
 struct Cluster {
@@ -52,7 +52,7 @@ struct Run {
     template: Node,
     checks: BackupChecks,
     histories: u64,
-    figures: Figures,
+    figures: Stats,
     digest: Digest,
     transcript: Transcript,
 }
@@ -67,7 +67,7 @@ pub fn run(plan: &Plan, mistake: Mistake, transcript: Transcript) -> Outcome {
         template: machines(plan).expect("the settings are valid").remove(0),
         checks: BackupChecks::default(),
         histories: 0,
-        figures: Figures::default(),
+        figures: Stats::default(),
         digest: Digest::default(),
         transcript,
     };
@@ -305,7 +305,7 @@ impl Run {
     fn restore(
         &mut self,
         adjust: impl FnOnce(&mut Target),
-    ) -> Result<Vec<Node>, crate::partition_checks::Broken> {
+    ) -> Result<Vec<Node>, crate::partition_checks::Violation> {
         let mut nodes = self.new_machines();
         nodes
             .iter_mut()
@@ -383,7 +383,7 @@ impl Run {
         (0..count).for_each(|node| world.at(self.now, Event::Boot { node }));
         world.schedule_client(0);
         self.clusters.push(Cluster { world, history });
-        let deadline = self.now + BEGINS_WITHIN;
+        let deadline = self.now + STARTS_WITHIN;
         while self.now < deadline {
             let serves = |node: &Node| node.live.as_ref().is_some_and(|live| live.unfenced);
             if self

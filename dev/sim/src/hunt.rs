@@ -30,7 +30,7 @@ const BACKUPS: [Plant; 4] = [
 
 /// The result of a search.
 #[derive(Debug)]
-pub enum Hunted {
+pub enum HuntResult {
     /// The first seed that detects the bug, and its failure.
     Found(u64, Failure),
     /// None of [`SEEDS_MAX`] seeds detected it.
@@ -40,10 +40,10 @@ pub enum Hunted {
 }
 
 /// Searches for a planted bug from the first seed on. A seed that also fails without it does not count.
-pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> Hunted {
+pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> HuntResult {
     for seed in 1..=SEEDS_MAX {
         if is_over() {
-            return Hunted::GivenUp(seed - 1);
+            return HuntResult::GivenUp(seed - 1);
         }
         let sound = if BACKUPS.contains(&plant) {
             Plan::with_backups(seed)
@@ -61,8 +61,8 @@ pub fn hunt(plant: Plant, is_over: impl Fn() -> bool) -> Hunted {
             continue;
         };
         if run(&sound, Transcript::default()).failure.is_none() {
-            return Hunted::Found(seed, failure);
+            return HuntResult::Found(seed, failure);
         }
     }
-    Hunted::Escaped
+    HuntResult::Escaped
 }

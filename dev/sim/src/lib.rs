@@ -63,15 +63,15 @@ use clients::producer::{Producer, Writes};
 use clients::rereader::Rereader;
 use clients::scanner::Scanner;
 use clients::share_member::ShareMember;
-use clients::stories::Stories;
+use clients::stories::DeliveryHistory;
 use clients::transactor::Transactor;
 use clients::unclean_writer::UncleanWriter;
 use clients::{Actor, Client};
 use logins::GUEST;
 use partition_checks::broken;
-use plan::{KEYED_TOPIC, MILLI, PASSING_TOPIC, Plan, Time};
+use plan::{KEYED_TOPIC, MILLI, TRANSIENT_TOPIC, Plan, Time};
 pub use transcript::Transcript;
-use world::{Event, Failure, Figures, World};
+use world::{Event, Failure, Stats, World};
 
 /// The result of a run.
 #[derive(Debug)]
@@ -79,7 +79,7 @@ pub struct Outcome {
     /// A digest of every effect, message and written byte.
     pub digest: u64,
     pub failure: Option<Failure>,
-    pub figures: Figures,
+    pub figures: Stats,
     /// Virtual time at the end.
     pub ended: Time,
     pub lines: Vec<String>,
@@ -117,7 +117,7 @@ fn run_it(plan: &Plan, transcript: Transcript) -> Outcome {
         let at = world.prng.below(200 * MILLI);
         world.at(at, Event::Boot { node });
     }
-    world.at(0, Event::Look);
+    world.at(0, Event::Check);
     if world.failure.is_none() {
         world.run();
     }
@@ -201,7 +201,7 @@ fn share_members(
     brokers: &[usize],
     topics: &[String],
 ) -> Vec<(usize, Box<dyn Actor>)> {
-    let stories = Rc::new(RefCell::new(Stories::new(plan.shape.delays_jobs)));
+    let stories = Rc::new(RefCell::new(DeliveryHistory::new(plan.shape.delays_jobs)));
     let member = |at| {
         let world = (brokers.to_vec(), topics.to_vec());
         let member = ShareMember::new(at, world, stories.clone());
@@ -232,8 +232,8 @@ fn of_special_topics(
         clients.push((GUEST, Box::new(guest)));
     }
     if plan.shape.has_passing_topic {
-        let reader = Consumer::new(brokers.to_vec(), vec![PASSING_TOPIC.to_owned()], false);
-        let writer = writer(Writes::Values, PASSING_TOPIC, first_value);
+        let reader = Consumer::new(brokers.to_vec(), vec![TRANSIENT_TOPIC.to_owned()], false);
+        let writer = writer(Writes::Values, TRANSIENT_TOPIC, first_value);
         clients.push(("passer", Box::new(writer)));
         clients.push(("watcher", Box::new(reader)));
     }

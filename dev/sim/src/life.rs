@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::Prng;
-use milena_broker::start::{Bound, start};
+use milena_broker::start::{HostInfo, start};
 use milena_broker::{LifecycleEvent, Outbox, Action};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, Op, SimDisk};
@@ -14,8 +14,8 @@ use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
 
 use crate::bucket::BucketClient;
 use crate::logins;
-use crate::net::{ConnId, Opener, Parcel};
-use crate::node::{Ended, Live, Node, RATE_ONE, Rot};
+use crate::net::{ConnId, Initiator, Packet};
+use crate::node::{ExitKind, Live, Node, RATE_ONE, Corruption};
 use crate::partition_checks::broken;
 use crate::plan::{MICRO, MILLI, Plan, Roles, SECOND, Shape, Tiered, Time};
 use crate::quorum_checks::FETCH_TIMEOUT;
@@ -69,10 +69,10 @@ pub fn machines(plan: &Plan) -> Result<Vec<Node>, String> {
             wall_offset: 0,
             paused_until: 0,
             slow: 1,
-            ended: Ended::Cleanly,
+            ended: ExitKind::Cleanly,
             unrecovered: false,
             bad_dir_until: 0,
-            rot: Rot::Sound,
+            rot: Corruption::Intact,
             has_lied: false,
             disk_failed: false,
             is_out_of_space: false,
@@ -294,7 +294,7 @@ impl Node {
 
     /// Whether it is powered off, so that it does not even refuse connections.
     pub fn is_dark(&self) -> bool {
-        self.live.is_none() && self.ended == Ended::Powerless
+        self.live.is_none() && self.ended == ExitKind::PowerLoss
     }
 
     /// Whether its disk is full, which may crash it.
@@ -337,9 +337,9 @@ impl Node {
         }
     }
 
-    fn bound(&self, bucket: Option<&BucketClient>) -> Bound {
+    fn bound(&self, bucket: Option<&BucketClient>) -> HostInfo {
         let listeners = self.config.listeners().iter();
-        Bound {
+        HostInfo {
             ports: listeners.map(|l| l.endpoint.port).collect(),
             host: self.name(),
             cores: 1,
@@ -364,7 +364,7 @@ impl World {
         at.starts += 1;
         at.booted_at = self.now;
         at.disk.heal();
-        if at.ended == Ended::Powerless || at.disk_failed || at.bad_dir_until > 0 {
+        if at.ended == ExitKind::PowerLoss || at.disk_failed || at.bad_dir_until > 0 {
             at.whole_since = at.life;
         }
         at.disk_failed = false;
@@ -380,8 +380,8 @@ impl World {
             }
             at.whole_since = at.life;
             at.unrecovered = true;
-            if at.rot == Rot::Rotten {
-                at.rot = Rot::Replaced;
+            if at.rot == Corruption::Corrupt {
+                at.rot = Corruption::Replaced;
             }
             at.bad_dir_until = 0;
         }
@@ -445,14 +445,14 @@ impl World {
             let Some(conn) = self.net.get(id) else {
                 continue;
             };
-            let old_opener = matches!(conn.opener, Opener::Link { node: n, life: l, .. } if n == node && l < life);
+            let old_opener = matches!(conn.opener, Initiator::Link { node: n, life: l, .. } if n == node && l < life);
             let to_opener =
                 conn.server == node && conn.end.is_none() && conn.open && conn.server_life > 0;
             if old_opener && conn.end.is_some() {
-                let departure = self.net.send(id, true, Parcel::Closed, self.now);
+                let departure = self.net.send(id, true, Packet::Closed, self.now);
                 self.depart(departure);
             } else if to_opener && conn.server_life < life {
-                let departure = self.net.send(id, false, Parcel::Closed, self.now);
+                let departure = self.net.send(id, false, Packet::Closed, self.now);
                 self.depart(departure);
             }
         }
@@ -460,7 +460,7 @@ impl World {
 
     /// The process is gone; its kernel closes its connections.
     pub fn kill(&mut self, node: usize, down: Time) {
-        self.on_process_exit(node, Ended::Killed, down);
+        self.on_process_exit(node, ExitKind::Killed, down);
         self.nodes[node].disk.kill();
         for id in self.net.of_host(node) {
             self.close_by_kernel(node, id);
@@ -477,7 +477,7 @@ impl World {
         } else {
             conn.end = None;
         }
-        let departure = self.net.send(id, to_server, Parcel::Closed, self.now);
+        let departure = self.net.send(id, to_server, Packet::Closed, self.now);
         self.depart(departure);
     }
 
@@ -491,7 +491,7 @@ impl World {
 
     /// Cuts the power without notifying any peer.
     pub fn lose_power(&mut self, node: usize, down: Time) {
-        self.on_process_exit(node, Ended::Powerless, down);
+        self.on_process_exit(node, ExitKind::PowerLoss, down);
         self.nodes[node].disk.power_cut();
         for id in self.net.of_host(node) {
             if let Some(conn) = self.net.get(id) {
@@ -504,14 +504,14 @@ impl World {
         }
     }
 
-    fn on_process_exit(&mut self, node: usize, ended: Ended, down: Time) {
+    fn on_process_exit(&mut self, node: usize, ended: ExitKind, down: Time) {
         self.note_node(node, format!("{ended:?}, down for {} ms", down / MILLI));
         let at = &mut self.nodes[node];
         self.digest.word(at.disk.digest());
         at.live = None;
         at.ended = match (at.unrecovered, at.ended) {
             // What was lost stays lost.
-            (true, Ended::Powerless) => Ended::Powerless,
+            (true, ExitKind::PowerLoss) => ExitKind::PowerLoss,
             _ => ended,
         };
         at.unrecovered = true;
@@ -525,7 +525,7 @@ impl World {
         self.note_node(node, format!("dies at {call}"));
         let armed = self.nodes[node].armed.take();
         match armed {
-            Some((Ended::Powerless, down)) => self.lose_power(node, down),
+            Some((ExitKind::PowerLoss, down)) => self.lose_power(node, down),
             Some((_, down)) => self.kill(node, down),
             None => self.kill(node, SECOND),
         }
@@ -538,7 +538,7 @@ impl World {
         // As in `node`, the wait for the controller has a timeout.
         let life = self.nodes[node].life;
         let at = self.now + 5 * SECOND;
-        self.at(at, Event::LeaveLate { node, life });
+        self.at(at, Event::ShutdownTimeout { node, life });
     }
 
     /// Completes a clean shutdown.
@@ -550,7 +550,7 @@ impl World {
         at.live = None;
         at.disk.kill();
         if !at.unrecovered {
-            at.ended = Ended::Cleanly;
+            at.ended = ExitKind::Cleanly;
         }
         for id in self.net.of_host(node) {
             self.close_by_kernel(node, id);

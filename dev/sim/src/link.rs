@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use milena_base::{BrokerId, Instant};
-use milena_broker::{ReturnAddress, Lane, PeerCall, CallError};
+use milena_broker::{ReturnAddress, PeerChannel, PeerCall, CallError};
 use milena_connection::{Action, Closed, Link, LinkOptions, Login, call};
 use milena_protocol::ProduceRequest;
 use milena_protocol::produce_request::{PartitionProduceData, TopicProduceData};
 
-use crate::net::{ConnId, Opener, Parcel};
+use crate::net::{ConnId, Initiator, Packet};
 use crate::plan::{MICRO, Time};
 use crate::world::{Event, World};
 
@@ -18,7 +18,7 @@ use crate::world::{Event, World};
 const CLOSES_ONE_IN: u64 = 2_000;
 
 /// The mailbox or client that waits for a response.
-pub enum Waits {
+pub enum Waiter {
     /// A mailbox of this node.
     Mailbox(usize, ReturnAddress),
     /// This client, by its tag.
@@ -26,8 +26,8 @@ pub enum Waits {
 }
 
 /// A link and its network state.
-pub struct Line {
-    pub link: Link<Waits>,
+pub struct ClientLink {
+    pub link: Link<Waiter>,
     /// The destination node and port.
     server: usize,
     port: u16,
@@ -37,14 +37,14 @@ pub struct Line {
     timer: Time,
 }
 
-impl Line {
+impl ClientLink {
     pub fn new(
         options: LinkOptions,
         login: Option<Box<dyn Login>>,
         server: usize,
         port: u16,
-    ) -> Line {
-        Line {
+    ) -> ClientLink {
+        ClientLink {
             link: Link::new(options, login),
             server,
             port,
@@ -53,12 +53,12 @@ impl Line {
         }
     }
 
-    fn take(&mut self, parcel: Parcel, now: Instant) {
+    fn take(&mut self, parcel: Packet, now: Instant) {
         match parcel {
-            Parcel::Opened => self.link.connected(now),
-            Parcel::Refused => self.link.ended(CallError::Refused, now),
-            Parcel::Closed => self.link.ended(CallError::Unreachable, now),
-            Parcel::Frame(bytes) => {
+            Packet::Opened => self.link.connected(now),
+            Packet::Refused => self.link.ended(CallError::Refused, now),
+            Packet::Closed => self.link.ended(CallError::Unreachable, now),
+            Packet::Frame(bytes) => {
                 self.link.buffer().extend_from_slice(&bytes);
                 self.link.received(now);
             }
@@ -69,15 +69,15 @@ impl Line {
 /// The links of one incarnation of a node.
 #[derive(Default)]
 pub struct Links {
-    all: BTreeMap<u64, Line>,
-    by_target: BTreeMap<(String, u16, Lane), u64>,
+    all: BTreeMap<u64, ClientLink>,
+    by_target: BTreeMap<(String, u16, PeerChannel), u64>,
 }
 
 impl Links {
     /// The link to a target, created if necessary.
     fn to(
         &mut self,
-        (host, port, lane): (String, u16, Lane),
+        (host, port, lane): (String, u16, PeerChannel),
         node: BrokerId,
         login: impl FnOnce() -> Option<Box<dyn Login>>,
     ) -> u64 {
@@ -87,7 +87,7 @@ impl Links {
         *self.by_target.entry((host, port, lane)).or_insert_with(|| {
             let options = lane.link_options(lane.client_id(node));
             self.all
-                .insert(next, Line::new(options, login(), server - 1, port));
+                .insert(next, ClientLink::new(options, login(), server - 1, port));
             next
         })
     }
@@ -106,7 +106,7 @@ impl World {
         let (view, target) = (&live.broker.view, (host.clone(), port, call.lane));
         let login = || view.login_to(&host, call.lane, now);
         let link = live.links.to(target, id, login);
-        let opener = Opener::Link { node, life, link };
+        let opener = Initiator::Link { node, life, link };
         let line = self.line(opener).expect("it was just made");
         let call = call.into_call();
         line.link.call(
@@ -114,7 +114,7 @@ impl World {
                 request: call.request,
                 version_max: call.version_max,
                 deadline: call.deadline,
-                waits: call.waits.map(|by| Waits::Mailbox(node, by)),
+                waits: call.waits.map(|by| Waiter::Mailbox(node, by)),
             },
             now.mono,
         );
@@ -122,31 +122,31 @@ impl World {
     }
 
     /// Returns `None` if the link belongs to an earlier incarnation of its node.
-    fn line(&mut self, opener: Opener) -> Option<&mut Line> {
+    fn line(&mut self, opener: Initiator) -> Option<&mut ClientLink> {
         match opener {
-            Opener::Link { node, life, link } => {
+            Initiator::Link { node, life, link } => {
                 let node = &mut self.nodes[node];
                 let live = node.live.as_mut().filter(|_| node.life == life)?;
                 live.links.all.get_mut(&link)
             }
-            Opener::Client { index, node } => self.clients[index].lines.get_mut(&node),
+            Initiator::Client { index, node } => self.clients[index].lines.get_mut(&node),
         }
     }
 
-    fn clock_of(&self, opener: Opener) -> Instant {
+    fn clock_of(&self, opener: Initiator) -> Instant {
         match opener {
-            Opener::Link { node, .. } => self.nodes[node].clock(self.now).mono,
-            Opener::Client { .. } => Instant(self.now),
+            Initiator::Link { node, .. } => self.nodes[node].clock(self.now).mono,
+            Initiator::Client { .. } => Instant(self.now),
         }
     }
 
     /// Delivers a message to the client end of a connection.
-    pub fn deliver_to_initiator(&mut self, opener: Opener, id: ConnId, parcel: Parcel) {
+    pub fn deliver_to_initiator(&mut self, opener: Initiator, id: ConnId, parcel: Packet) {
         let now = self.clock_of(opener);
         let Some(line) = self.line(opener).filter(|line| line.conn == Some(id)) else {
             return;
         };
-        let has_ended = matches!(parcel, Parcel::Refused | Parcel::Closed);
+        let has_ended = matches!(parcel, Packet::Refused | Packet::Closed);
         line.take(parcel, now);
         if has_ended {
             self.hang_up(opener);
@@ -154,7 +154,7 @@ impl World {
         self.drive(opener);
     }
 
-    pub fn line_due(&mut self, opener: Opener) {
+    pub fn line_due(&mut self, opener: Initiator) {
         if let Some(line) = self.line(opener) {
             line.timer = Time::MAX;
             self.drive(opener);
@@ -162,7 +162,7 @@ impl World {
     }
 
     /// Executes a link's effects and sends its pending data.
-    pub fn drive(&mut self, opener: Opener) {
+    pub fn drive(&mut self, opener: Initiator) {
         let now = self.clock_of(opener);
         while let Some(next) = self.line(opener).and_then(|line| line.link.poll(now)) {
             match next {
@@ -176,12 +176,12 @@ impl World {
                     );
                     self.hang_up(opener);
                 }
-                Action::Response(Waits::Mailbox(node, by), result) => {
+                Action::Response(Waiter::Mailbox(node, by), result) => {
                     let action = by.into_response(result).into_action();
                     self.digest_action(node, &action);
                     self.post(node, action);
                 }
-                Action::Response(Waits::Actor(index, tag), result) => {
+                Action::Response(Waiter::Actor(index, tag), result) => {
                     let is_served = !matches!(result, Err(CallError::UnsupportedVersion));
                     assert!(is_served, "clients know what nodes serve");
                     self.run_client(index, |actor, cx| actor.on_response(tag, result.ok(), cx));
@@ -194,24 +194,24 @@ impl World {
         self.schedule_line(opener);
     }
 
-    fn schedule_line(&mut self, opener: Opener) {
+    fn schedule_line(&mut self, opener: Initiator) {
         let now = self.now;
         let Some(deadline) = self.line(opener).map(|line| line.link.deadline()) else {
             return;
         };
         let at = match opener {
-            Opener::Link { node, .. } => self.nodes[node].time_of(deadline),
-            Opener::Client { .. } => deadline.0,
+            Initiator::Link { node, .. } => self.nodes[node].time_of(deadline),
+            Initiator::Client { .. } => deadline.0,
         };
         let at = at.max(now + MICRO);
         let line = self.line(opener).expect("it was there");
         if at < line.timer {
             line.timer = at;
-            self.at(at, Event::Line(opener));
+            self.at(at, Event::LinkTimer(opener));
         }
     }
 
-    fn open(&mut self, opener: Opener) {
+    fn open(&mut self, opener: Initiator) {
         let line = self.line(opener).expect("it connects");
         let (server, port) = (line.server, line.port);
         let listener = self.nodes[server].listener_of(port);
@@ -220,31 +220,31 @@ impl World {
         line.conn = Some(conn);
     }
 
-    fn hang_up(&mut self, opener: Opener) {
+    fn hang_up(&mut self, opener: Initiator) {
         let used = self.line(opener).and_then(|line| line.conn.take());
         let Some((id, conn)) = used.and_then(|id| Some((id, self.net.get(id)?))) else {
             return;
         };
         conn.open = false;
-        let departure = self.net.send(id, true, Parcel::Closed, self.now);
+        let departure = self.net.send(id, true, Packet::Closed, self.now);
         self.depart(departure);
     }
 
     /// Sends a frame, occasionally followed by a request that closes the connection. Earlier requests must still be
     /// executed and get responses.
-    fn send_up(&mut self, opener: Opener, id: ConnId, mut frame: Bytes) {
-        if let Opener::Client { .. } = opener
+    fn send_up(&mut self, opener: Initiator, id: ConnId, mut frame: Bytes) {
+        if let Initiator::Client { .. } = opener
             && self.prng.chance(1, CLOSES_ONE_IN)
         {
             frame = Bytes::from([&frame[..], &unserved()].concat());
         }
         self.digest.bytes(&frame);
-        let departure = self.net.send(id, true, Parcel::Frame(frame), self.now);
+        let departure = self.net.send(id, true, Packet::Frame(frame), self.now);
         self.depart(departure);
     }
 }
 
-fn next_frame(line: &mut Line) -> Option<(ConnId, Bytes)> {
+fn next_frame(line: &mut ClientLink) -> Option<(ConnId, Bytes)> {
     Some((line.conn?, line.link.poll_transmit()?))
 }
 

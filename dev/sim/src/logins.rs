@@ -15,7 +15,7 @@ const USERS: &str = "PlainLoginModule required username=node password=node-pw us
 const CLIENT: &str = "PlainLoginModule required username=client password=client-pw;";
 /// The one client that needs ACLs.
 pub const GUEST: &str = "guest";
-const GUESTS: &str = "PlainLoginModule required username=guest password=guest-pw;";
+const GUEST_LOGIN: &str = "PlainLoginModule required username=guest password=guest-pw;";
 
 /// The additional node configuration.
 pub const KEYS: &[(&str, &str)] = &[
@@ -38,7 +38,7 @@ pub fn of_client(name: &str, config: &NodeConfig, now: Now) -> Option<Box<dyn Lo
     let keys = |key: &str| match key {
         "security.protocol" => Some("SASL_PLAINTEXT".to_owned()),
         "sasl.mechanism" => Some(PLAIN.to_owned()),
-        "sasl.jaas.config" => Some(if name == GUEST { GUESTS } else { CLIENT }.to_owned()),
+        "sasl.jaas.config" => Some(if name == GUEST { GUEST_LOGIN } else { CLIENT }.to_owned()),
         _ => None,
     };
     let kerberos: Arc<dyn Kerberos> = Arc::new(NoKerberos);

@@ -10,7 +10,7 @@ use std::path::Path;
 use milena_base::Prng;
 use milena_disk::{Disk, OpenMode};
 
-use crate::node::{Ended, Node, Rot};
+use crate::node::{ExitKind, Node, Corruption};
 use crate::plan::{Loss, SECOND, Time};
 use crate::world::{Event, World};
 
@@ -20,7 +20,7 @@ const REPLACED_AFTER: Time = 5 * SECOND;
 
 /// A backup of the first log directory, by path.
 #[derive(Clone, Debug, Default)]
-pub struct Copied {
+pub struct DiskCopy {
     files: BTreeMap<String, Vec<u8>>,
     /// The number of topics that had been recreated by then.
     remade: usize,
@@ -28,7 +28,7 @@ pub struct Copied {
 
 /// A checkpoint that a node loses at startup.
 #[derive(Clone, Debug)]
-pub struct Forgotten {
+pub struct LostCheckpoint {
     checkpoint: &'static str,
     /// The older version that replaces it.
     older: Option<Vec<u8>>,
@@ -45,7 +45,7 @@ impl World {
         let remade = self.remade;
         let at = &mut self.nodes[node];
         let files = at.disk.files(Path::new(DATA));
-        at.copied = Some(Copied { files, remade });
+        at.copied = Some(DiskCopy { files, remade });
     }
 
     /// The disk ignores fsync from now on, and the power fails after `time`. Any file may be damaged then, even below
@@ -53,9 +53,9 @@ impl World {
     pub fn lie_about_sync(&mut self, node: usize, time: Time) {
         let at = &mut self.nodes[node];
         at.disk.lie_about_sync();
-        at.armed = Some((Ended::Powerless, SECOND));
+        at.armed = Some((ExitKind::PowerLoss, SECOND));
         at.has_lied = true;
-        at.rot = Rot::Rotten;
+        at.rot = Corruption::Corrupt;
         at.unrecovered = true;
         self.has_rotted = true;
         let life = at.life;
@@ -81,7 +81,7 @@ impl World {
         let at = &mut self.nodes[node];
         if loss != Loss::Unsynced {
             at.loses_logs = true;
-            at.ended = Ended::Powerless;
+            at.ended = ExitKind::PowerLoss;
         }
         at.restores = loss == Loss::Older;
     }
@@ -93,7 +93,7 @@ impl World {
         // A checkpoint names topics, so an old one would wrongly apply to recreated topics.
         let copied = at.copied.as_ref().filter(|copy| copy.remade == self.remade);
         let older = copied.and_then(|copy| copy.files.get(checkpoint)).cloned();
-        at.forgets = Some(Forgotten {
+        at.forgets = Some(LostCheckpoint {
             checkpoint,
             older: older.filter(|_| is_older),
         });
@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// Starts without a checkpoint, or with an older one.
-    pub fn forget(&self, forgotten: &Forgotten) {
+    pub fn forget(&self, forgotten: &LostCheckpoint) {
         let path = Path::new(DATA).join(forgotten.checkpoint);
         if self
             .disk

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use milena_base::Plant;
 use milena_sim::branches::unreached;
-use milena_sim::hunt::{Hunted, SEEDS_MAX, hunt};
+use milena_sim::hunt::{HuntResult, SEEDS_MAX, hunt};
 use milena_sim::plan::{Plan, SECOND};
 use milena_sim::shrink::shrink;
 use milena_sim::{Outcome, Transcript, run};
@@ -225,7 +225,7 @@ fn many(seeds: Range<u64>, options: &Options) -> bool {
             });
         }
         drop(sender);
-        let mut sum = Sum::default();
+        let mut sum = Totals::default();
         for (seed, outcome, again) in outcomes {
             sum.add(seed, &outcome, again.as_ref());
         }
@@ -249,12 +249,12 @@ fn hunt_all(options: &Options) -> bool {
             let begun = Instant::now();
             let hunted = hunt(*plant, is_over);
             let summary = match &hunted {
-                Hunted::Found(seed, failure) => format!("seed {seed}: {}", failure.broken.promise),
-                Hunted::Escaped => format!("not found in {SEEDS_MAX} seeds"),
-                Hunted::GivenUp(seeds) => format!("given up after {seeds} seeds: no time is left"),
+                HuntResult::Found(seed, failure) => format!("seed {seed}: {}", failure.broken.promise),
+                HuntResult::Escaped => format!("not found in {SEEDS_MAX} seeds"),
+                HuntResult::GivenUp(seeds) => format!("given up after {seeds} seeds: no time is left"),
             };
             println!("{}: {summary} ({} s)", plant.name(), begun.elapsed().as_secs());
-            none_escaped &= !matches!(hunted, Hunted::Escaped);
+            none_escaped &= !matches!(hunted, HuntResult::Escaped);
         }
         none_escaped
     };
@@ -267,7 +267,7 @@ fn hunt_all(options: &Options) -> bool {
 }
 
 #[derive(Default)]
-struct Sum {
+struct Totals {
     runs: u64,
     twice: u64,
     faults: u64,
@@ -277,7 +277,7 @@ struct Sum {
     reached: BTreeSet<&'static str>,
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, seed: u64, outcome: &Outcome, again: Option<&Outcome>) {
         self.runs += 1;
         self.faults += outcome.figures.faults;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use milena_base::Prng;
-use milena_broker::ClientEnd;
+use milena_broker::ClientConnection;
 use milena_connection::Connection;
 
 use crate::plan::{MILLI, Shape, Time};
@@ -16,7 +16,7 @@ pub type ConnId = u64;
 
 /// The node's link or the client that opened a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Opener {
+pub enum Initiator {
     /// A link from one incarnation of a node to another node.
     Link { node: usize, life: u32, link: u64 },
     /// A client's link to one node.
@@ -25,7 +25,7 @@ pub enum Opener {
 
 /// A message on a connection.
 #[derive(Clone, Debug)]
-pub enum Parcel {
+pub enum Packet {
     /// The connection is established (sent to its opener).
     Opened,
     /// The connection was refused (sent to its opener).
@@ -36,17 +36,17 @@ pub enum Parcel {
 }
 
 #[derive(Debug, Default)]
-struct Way {
+struct Direction {
     /// The arrival time of the last parcel in transit.
     last: Time,
-    held: VecDeque<Parcel>,
+    held: VecDeque<Packet>,
     /// Whether data is held back on this connection.
     lingers: bool,
 }
 
 /// Both ends of one connection.
 pub struct Conn {
-    pub opener: Opener,
+    pub opener: Initiator,
     from: Host,
     /// The destination node and its incarnation.
     pub server: usize,
@@ -56,11 +56,11 @@ pub struct Conn {
     /// The server's end, while that is open.
     pub end: Option<Connection>,
     /// The client at the opener's end, as the server knows it.
-    pub client: Option<ClientEnd>,
+    pub client: Option<ClientConnection>,
     /// The opener's end is open.
     pub open: bool,
-    up: Way,
-    down: Way,
+    up: Direction,
+    down: Direction,
 }
 
 /// The simulated network.
@@ -81,7 +81,7 @@ pub struct Departure {
     pub at: Time,
     pub conn: ConnId,
     pub to_server: bool,
-    pub parcel: Parcel,
+    pub parcel: Packet,
 }
 
 impl Net {
@@ -102,7 +102,7 @@ impl Net {
         self.conns.get_mut(&id)
     }
 
-    pub fn add(&mut self, opener: Opener, from: Host, server: usize, listener: usize) -> ConnId {
+    pub fn add(&mut self, opener: Initiator, from: Host, server: usize, listener: usize) -> ConnId {
         let id = self.next;
         self.next += 1;
         self.conns.insert(
@@ -116,8 +116,8 @@ impl Net {
                 end: None,
                 client: None,
                 open: true,
-                up: Way::default(),
-                down: Way::default(),
+                up: Direction::default(),
+                down: Direction::default(),
             },
         );
         id
@@ -170,7 +170,7 @@ impl Net {
         &mut self,
         id: ConnId,
         to_server: bool,
-        parcel: Parcel,
+        parcel: Packet,
         now: Time,
     ) -> Option<Departure> {
         let conn = self.conns.get(&id)?;
@@ -220,7 +220,7 @@ impl Net {
     /// Holds the data that clients send to a host on their current connections, and returns those connections.
     pub fn linger(&mut self, server: Host) -> Vec<ConnId> {
         let to_server = |conn: &Conn| {
-            conn.server == server && conn.open && matches!(conn.opener, Opener::Client { .. })
+            conn.server == server && conn.open && matches!(conn.opener, Initiator::Client { .. })
         };
         let conns = self.conns.iter_mut().filter(|(_, conn)| to_server(conn));
         conns

@@ -14,7 +14,7 @@ use milena_disk::SimDisk;
 use crate::bucket::BucketClient;
 use crate::coordinator_checks::CoordinatedPartition;
 use crate::link::Links;
-use crate::losses::{Copied, Forgotten};
+use crate::losses::{DiskCopy, LostCheckpoint};
 use crate::plan::{MILLI, SHARDS_MAX, Time};
 
 /// Milliseconds since 1970 at virtual time zero.
@@ -49,10 +49,10 @@ pub fn mailbox_of(slot: usize) -> usize {
 
 /// The type that holds a mailbox, selected by the column `runs`.
 macro_rules! holder {
-    (AloneShards, $mailbox:ty) => { PostedShards<<$mailbox as HasShards>::Shard> };
-    (SharedShards, $mailbox:ty) => { holder!(AloneShards, $mailbox) };
-    (FetcherShards, $mailbox:ty) => { holder!(AloneShards, $mailbox) };
-    (BackgroundFetcherShards, $mailbox:ty) => { holder!(AloneShards, $mailbox) };
+    (DedicatedShards, $mailbox:ty) => { PostedShards<<$mailbox as HasShards>::Shard> };
+    (SharedShards, $mailbox:ty) => { holder!(DedicatedShards, $mailbox) };
+    (FetcherShards, $mailbox:ty) => { holder!(DedicatedShards, $mailbox) };
+    (BackgroundFetcherShards, $mailbox:ty) => { holder!(DedicatedShards, $mailbox) };
     ($runs:ident, $mailbox:ty) => { PostedMailbox<$mailbox> };
 }
 
@@ -343,19 +343,19 @@ pub enum NextStep {
 
 /// How a node's last process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum ExitKind {
     Cleanly,
     Killed,
     /// Unsynced data is lost.
-    Powerless,
+    PowerLoss,
 }
 
 /// The corruption state of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rot {
+pub enum Corruption {
     /// There is no corruption.
-    Sound,
-    Rotten,
+    Intact,
+    Corrupt,
     /// The disk was replaced, and the node has not recovered yet.
     Replaced,
 }
@@ -376,12 +376,12 @@ pub struct Node {
     pub wall_offset: i64,
     pub paused_until: Time,
     pub slow: u64,
-    pub ended: Ended,
+    pub ended: ExitKind,
     /// Whether it has yet to rejoin every ISR after an unclean shutdown.
     pub unrecovered: bool,
     /// Its second log directory is unusable until the first restart after this time. Zero if it is usable.
     pub bad_dir_until: Time,
-    pub rot: Rot,
+    pub rot: Corruption,
     /// Its disk has ignored fsync and was not replaced yet. The node may refuse to start, or halt.
     pub has_lied: bool,
     /// Whether a disk fault was injected, so that a halt is expected.
@@ -389,15 +389,15 @@ pub struct Node {
     /// Whether a write fails for lack of space in this incarnation, which may crash it or fail a log directory.
     pub is_out_of_space: bool,
     /// The failure (power loss or process kill) and downtime to apply when the disk reaches the armed call.
-    pub armed: Option<(Ended, Time)>,
+    pub armed: Option<(ExitKind, Time)>,
     pub down_for: Time,
     /// Whether its topic logs are deleted before the next start.
     pub loses_logs: bool,
     /// Whether they are then restored from the backup.
     pub restores: bool,
-    pub copied: Option<Copied>,
+    pub copied: Option<DiskCopy>,
     /// The checkpoint that it loses before the next start.
-    pub forgets: Option<Forgotten>,
+    pub forgets: Option<LostCheckpoint>,
     /// The first incarnation whose writes are all still on its disk.
     pub whole_since: u32,
     pub starts: u32,

@@ -13,24 +13,24 @@ use milena_replica::Offsets;
 
 use crate::bucket::Bucket;
 use crate::clients::jobs::DeadLetter;
-use crate::node::{Node, Rot};
+use crate::node::{Node, Corruption};
 use crate::plan::{KEYED_TOPIC, UNCLEAN_TOPIC};
 use crate::producers;
-use crate::table::{Kept, Table, kept};
+use crate::table::{RetainedRecords, Table, kept};
 use crate::tier_checks::TierChecks;
 
 /// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub struct Violation {
     /// A short name. A shrunk plan must violate the same invariant.
     pub promise: &'static str,
     pub how: String,
 }
 
-pub type Check = Result<(), Broken>;
+pub type Check = Result<(), Violation>;
 
-pub fn broken<T>(promise: &'static str, how: impl Into<String>) -> Result<T, Broken> {
-    Err(Broken {
+pub fn broken<T>(promise: &'static str, how: impl Into<String>) -> Result<T, Violation> {
+    Err(Violation {
         promise,
         how: how.into(),
     })
@@ -46,7 +46,7 @@ struct Committed {
 
 /// The committed state of a partition.
 #[derive(Debug, Default)]
-pub struct Known {
+pub struct CommittedPartition {
     pub name: String,
     batches: BTreeMap<i64, Committed>,
     /// Values of the records, by offset.
@@ -62,7 +62,7 @@ pub struct Known {
     pub table: Option<Table>,
 }
 
-impl Known {
+impl CommittedPartition {
     /// Whether it is one of these topics' partitions.
     pub fn is_of(&self, topics: &[String]) -> bool {
         let topic = self.name.rsplit_once('-').map(|(topic, _)| topic);
@@ -105,10 +105,10 @@ impl Replica {
 /// The state of the partition invariant checks.
 #[derive(Debug, Default)]
 pub struct PartitionChecks {
-    pub partitions: BTreeMap<TopicIdPartition, Known>,
+    pub partitions: BTreeMap<TopicIdPartition, CommittedPartition>,
     replicas: BTreeMap<(usize, TopicIdPartition), Replica>,
     /// The records of each replica of a keyed topic after its last cleaning, with the node's incarnation.
-    cleaned: BTreeMap<(usize, TopicIdPartition), (u32, Kept)>,
+    cleaned: BTreeMap<(usize, TopicIdPartition), (u32, RetainedRecords)>,
     /// Replicas that a reassignment removes. If the node gets the partition again, its log starts empty.
     moved_away: BTreeSet<(usize, TopicIdPartition)>,
     /// The highest local start offset of each partition's replicas.
@@ -183,7 +183,7 @@ impl PartitionChecks {
     }
 
     /// The partitions that must converge, with their committed state.
-    pub fn lasting(&self) -> impl Iterator<Item = (&TopicIdPartition, &Known)> {
+    pub fn lasting(&self) -> impl Iterator<Item = (&TopicIdPartition, &CommittedPartition)> {
         let all = self.partitions.iter();
         all.filter(|(id, _)| !self.is_deleted(id.topic_id))
     }
@@ -272,10 +272,10 @@ impl PartitionChecks {
         };
         let begins = leads_here && before.is_none_or(|b| !b.leads || b.epoch != role.leader_epoch);
         let cleaned = self.compacts && may_have_gaps(hosted);
-        let known = self.partitions.entry(id).or_insert_with(|| Known {
+        let known = self.partitions.entry(id).or_insert_with(|| CommittedPartition {
             name: partition.name.to_string(),
             table: cleaned.then(Table::default),
-            ..Known::default()
+            ..CommittedPartition::default()
         });
         if begins {
             self.leader_epochs += 1;
@@ -287,7 +287,7 @@ impl PartitionChecks {
         } else {
             (replica.verified, at.high_watermark)
         };
-        let log = (hosted, node.rot == Rot::Rotten);
+        let log = (hosted, node.rot == Corruption::Corrupt);
         compare(known, &mut self.places, id, log, from, upto, &who())?;
         replica.verified = at.high_watermark;
         if leads_here && !role.offline && at.high_watermark.0 > known.exposed {
@@ -500,7 +500,7 @@ fn lies_nowhere_else(node: &Node, id: TopicIdPartition, hosted: &Hosted) -> Chec
 
 /// [10] and [11]: a new leader is named by committed metadata, is unique in its epoch, and has all exposed records.
 fn leads(
-    known: &mut Known,
+    known: &mut CommittedPartition,
     node: &Node,
     broker: &Broker,
     id: TopicIdPartition,
@@ -544,7 +544,7 @@ fn leads(
 /// [1], [2] and [13]: data below a high watermark is identical on every replica and never changes, except by disk
 /// corruption.
 fn compare(
-    known: &mut Known,
+    known: &mut CommittedPartition,
     places: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
     id: TopicIdPartition,
     (hosted, rots): (&Hosted, bool),
@@ -610,7 +610,7 @@ pub fn value_of(bytes: Option<&Bytes>) -> Option<u64> {
 }
 
 fn note_values(
-    known: &mut Known,
+    known: &mut CommittedPartition,
     places: &mut BTreeMap<u64, (TopicIdPartition, i64)>,
     id: TopicIdPartition,
     batch: &Batch,

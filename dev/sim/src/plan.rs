@@ -29,7 +29,7 @@ pub const SECOND: Time = 1_000_000_000;
 /// A topic with keys, of one partition, where logs are compacted.
 pub const KEYED_TOPIC: &str = "keyed";
 /// A topic of one partition whose records may be deleted at any time.
-pub const PASSING_TOPIC: &str = "passing";
+pub const TRANSIENT_TOPIC: &str = "passing";
 /// A tiered topic of one partition with two replicas, which allows unclean elections.
 pub const UNCLEAN_TOPIC: &str = "unclean";
 
@@ -37,7 +37,7 @@ pub const UNCLEAN_TOPIC: &str = "unclean";
 pub const SHARDS_MAX: usize = 3;
 
 /// Faults start within this time after the topics are created.
-const FAULTY: Time = 25 * SECOND;
+const FAULT_WINDOW: Time = 25 * SECOND;
 
 /// A node's roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +130,7 @@ pub enum Loss {
 
 /// The target node of a fault, resolved when the fault starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pick {
+pub enum Target {
     /// This node, as an index.
     Node(usize),
     /// The active controller.
@@ -144,7 +144,7 @@ pub enum Pick {
     /// A follower of this topic's first partition.
     FollowerOf(&'static str),
     /// The node where the trigger occurred.
-    Seen,
+    Triggered,
 }
 
 /// The direction that is blocked.
@@ -169,7 +169,7 @@ pub enum Peers {
 
 /// A trigger that a fault waits for once it is due. The fault targets the partition or node where the trigger occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sign {
+pub enum Trigger {
     /// A partition got another leader.
     Elected,
     /// A replica joined the ISR while its leader's log is still longer.
@@ -185,7 +185,7 @@ pub enum Sign {
     /// The coordinator with this mailbox has appended records, and has not received the result yet.
     Appends(usize),
     /// A follower truncates its log.
-    Cuts,
+    Truncates,
     /// A node's record that moves a remote segment to this state is committed.
     Records(SegmentState),
     /// A node sends a request of an upload. The number is that of all such requests, modulo [`UPLOAD_REQUESTS`].
@@ -212,11 +212,11 @@ pub enum Kind {
     /// The threads of one of the node's mailboxes do not run.
     Stall { mailbox: usize, time: Time },
     /// Its followers stop fetching.
-    Rest { time: Time },
+    StallFetchers { time: Time },
     /// Isolated from a whole class of hosts.
     Isolate { peers: Peers, cut: Cut, time: Time },
     /// Cut off from one other node or client.
-    Part { other: usize, cut: Cut, time: Time },
+    CutLink { other: usize, cut: Cut, time: Time },
     /// Client requests on existing connections are delayed until after their retries on new connections.
     Linger { time: Time },
     /// All connections of the node are reset, losing in-flight data.
@@ -224,9 +224,9 @@ pub enum Kind {
     /// Its network latency is multiplied by this factor.
     Slow { factor: u64, time: Time },
     /// Its wall clock jumps: it is wrong by so many milliseconds from then on.
-    Jump { millis: i64 },
+    ClockJump { millis: i64 },
     /// Its disk is full.
-    Full { time: Time },
+    DiskFull { time: Time },
     /// The next write to a file with this suffix fails for lack of space.
     NoSpace { file: &'static str },
     /// One write or fsync of the node's partitions fails.
@@ -236,9 +236,9 @@ pub enum Kind {
     /// Its disk confirms every fsync without storing anything. After `time`, the power fails.
     LyingDisk { time: Time },
     /// A bit flips in a closed segment. The disk is replaced after a while.
-    Rot { which: u64, time: Time },
+    Corrupt { which: u64, time: Time },
     /// A bit flips in each producer snapshot that a tiered log can rebuild from its local segments.
-    RotSnapshots,
+    CorruptSnapshots,
     /// The object store misbehaves, for this node or for all.
     Store {
         fault: StoreFault,
@@ -263,15 +263,15 @@ pub enum Kind {
         spread: Time,
     },
     /// It is killed, and restarts without this checkpoint or with the one from its backup.
-    Forget {
+    LoseCheckpoint {
         checkpoint: &'static str,
         is_older: bool,
         down: Time,
     },
     /// A topic is deleted and recreated.
-    Remake { topic: &'static str },
+    Recreate { topic: &'static str },
     /// This many quarters of the transient topic's oldest records are deleted.
-    Trim { quarters: u64 },
+    DeleteRecords { quarters: u64 },
     /// A topic's configuration changes.
     Configure {
         topic: &'static str,
@@ -279,7 +279,7 @@ pub enum Kind {
         value: &'static str,
     },
     /// The first topic gets one partition more.
-    Grow,
+    AddPartition,
     /// The ACL that lets the guest describe the first topic is created or deleted.
     Permit { may_see: bool },
     /// Every partition gets its preferred leader.
@@ -294,8 +294,8 @@ pub struct Fault {
     /// The time since the workload started.
     pub at: Time,
     /// The trigger to wait for, and the delay after it. With `None`, the fault starts on time.
-    pub on: Option<(Sign, Time)>,
-    pub pick: Pick,
+    pub on: Option<(Trigger, Time)>,
+    pub pick: Target,
     pub kind: Kind,
 }
 
@@ -318,9 +318,9 @@ pub struct Plan {
 }
 
 /// Longer than a client's request timeout.
-const LATE: Time = 4_200 * MILLI;
+const PAST_REQUEST_TIMEOUT: Time = 4_200 * MILLI;
 /// How long to wait for a trigger before healing.
-const SIGN_WITHIN: Time = 6 * SECOND;
+const TRIGGER_WITHIN: Time = 6 * SECOND;
 
 impl Plan {
     pub fn of_seed(seed: u64) -> Plan {
@@ -356,11 +356,11 @@ impl Plan {
 
     /// When the last fault is over: everything is healed then.
     pub fn heals_at(&self) -> Time {
-        let waits = |f: &Fault| if f.on.is_some() { SIGN_WITHIN } else { 0 };
+        let waits = |f: &Fault| if f.on.is_some() { TRIGGER_WITHIN } else { 0 };
         let end = |f: &Fault| match f.kind {
             // A failed directory may have to outlast the controller's wait for its replicas.
             Kind::BadDir { time } => f.at + waits(f) + time,
-            _ => (f.at + waits(f) + f.kind.time()).min(FAULTY + 15 * SECOND),
+            _ => (f.at + waits(f) + f.kind.time()).min(FAULT_WINDOW + 15 * SECOND),
         };
         self.faults.iter().map(end).max().unwrap_or(0) + 2 * SECOND
     }
@@ -374,34 +374,34 @@ impl Kind {
             | Kind::Power { down, .. }
             | Kind::Restart { down }
             | Kind::Replace { down }
-            | Kind::Forget { down, .. } => *down,
+            | Kind::LoseCheckpoint { down, .. } => *down,
             Kind::Blackout { spread, .. } => *spread,
             Kind::Pause { time }
             | Kind::Stall { time, .. }
-            | Kind::Rest { time }
+            | Kind::StallFetchers { time }
             | Kind::Isolate { time, .. }
-            | Kind::Part { time, .. }
+            | Kind::CutLink { time, .. }
             | Kind::Linger { time }
             | Kind::Slow { time, .. }
-            | Kind::Full { time }
+            | Kind::DiskFull { time }
             | Kind::BadDir { time }
             | Kind::LyingDisk { time }
             | Kind::Store { time, .. }
             | Kind::Damage { time, .. }
-            | Kind::Rot { time, .. } => *time,
+            | Kind::Corrupt { time, .. } => *time,
             Kind::Reset
-            | Kind::Jump { .. }
+            | Kind::ClockJump { .. }
             | Kind::NoSpace { .. }
             | Kind::Io { .. }
             | Kind::Move { .. }
             | Kind::Voter
             | Kind::Scale(_)
             | Kind::Copy
-            | Kind::RotSnapshots
-            | Kind::Remake { .. }
-            | Kind::Trim { .. }
+            | Kind::CorruptSnapshots
+            | Kind::Recreate { .. }
+            | Kind::DeleteRecords { .. }
             | Kind::Configure { .. }
-            | Kind::Grow
+            | Kind::AddPartition
             | Kind::Permit { .. }
             | Kind::Elect
             | Kind::Reorder { .. } => 0,
@@ -469,7 +469,7 @@ fn some_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
         .map(|_| {
             let kind = kinds[prng.below(kinds.len() as u64) as usize];
             Fault {
-                at: prng.below(FAULTY),
+                at: prng.below(FAULT_WINDOW),
                 on: None,
                 pick: pick(shape, prng),
                 kind: draw(kind, shape, prng),
@@ -478,13 +478,13 @@ fn some_faults(count_max: u64, shape: &Shape, prng: &mut Prng) -> Vec<Fault> {
         .collect()
 }
 
-fn pick(shape: &Shape, prng: &mut Prng) -> Pick {
+fn pick(shape: &Shape, prng: &mut Prng) -> Target {
     let which = prng.next_u64();
     match prng.below(6) {
-        0 => Pick::Controller,
-        1 | 2 => Pick::Leader(which),
-        3 => Pick::Follower(which),
-        _ => Pick::Node((which % shape.nodes.len() as u64) as usize),
+        0 => Target::Controller,
+        1 | 2 => Target::Leader(which),
+        3 => Target::Follower(which),
+        _ => Target::Node((which % shape.nodes.len() as u64) as usize),
     }
 }
 
@@ -528,7 +528,7 @@ fn draw(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {
             cut,
             time,
         },
-        6 => Kind::Part {
+        6 => Kind::CutLink {
             other: prng.below(2 * shape.nodes.len() as u64) as usize,
             cut,
             time,
@@ -538,10 +538,10 @@ fn draw(kind: u64, shape: &Shape, prng: &mut Prng) -> Kind {
             factor: 2 + prng.below(200),
             time,
         },
-        9 => Kind::Jump {
+        9 => Kind::ClockJump {
             millis: prng.below(2 * JUMP_MAX) as i64 - JUMP_MAX as i64,
         },
-        10 => Kind::Full { time },
+        10 => Kind::DiskFull { time },
         11 => Kind::Io {
             sync: prng.chance(1, 3),
         },

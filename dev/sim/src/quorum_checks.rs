@@ -167,7 +167,7 @@ impl QuorumChecks {
         bytes: Bytes,
         from: Offset,
         upto: Offset,
-    ) -> Result<Offset, crate::partition_checks::Broken> {
+    ) -> Result<Offset, crate::partition_checks::Violation> {
         let mut at = from;
         for batch in walk(bytes) {
             let batch = match batch {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_base::{Prng, TopicIdPartition};
 use milena_records::batches;
 
-use crate::node::{Ended, Node, Rot};
+use crate::node::{ExitKind, Node, Corruption};
 use crate::plan::{MILLI, SECOND, Time};
 use crate::world::{Event, World};
 
@@ -23,10 +23,10 @@ impl World {
         let at = &mut self.nodes[node];
         let flipped = at.disk.flip_bit(&segment, position, prng.below(8) as u8);
         flipped.expect("the segment was just read");
-        at.rot = Rot::Rotten;
+        at.rot = Corruption::Corrupt;
         // This counts as an unclean loss, like a power failure.
         at.unrecovered = true;
-        at.ended = Ended::Powerless;
+        at.ended = ExitKind::PowerLoss;
         self.has_rotted = true;
         self.note_node(node, format!("{} rots at {position}", segment.display()));
         self.at(self.now + time, Event::Repair(node));
@@ -107,11 +107,11 @@ impl World {
 
     /// Replaces a node's broken disk and restarts it, once other replicas have the data that it will lose.
     pub fn repair(&mut self, node: usize) {
-        if self.nodes[node].rot == Rot::Rotten && !self.is_held_elsewhere(node) {
+        if self.nodes[node].rot == Corruption::Corrupt && !self.is_held_elsewhere(node) {
             return self.at(self.now + SECOND, Event::Repair(node));
         }
         let at = &mut self.nodes[node];
-        at.loses_logs |= at.rot == Rot::Rotten;
+        at.loses_logs |= at.rot == Corruption::Corrupt;
         if at.live.is_some() {
             self.stop(node, MILLI);
         }

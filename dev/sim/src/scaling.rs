@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_balancer::{Broker, BrokerState, Cluster, Impossible, Partition, Plan, Request, Topic};
+use milena_balancer::{Broker, BrokerState, Cluster, PlanError, Partition, Plan, Request, Topic};
 use milena_base::{BrokerId, TopicIdPartition};
 use milena_metadata::Image;
 
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    fn planned(&self, image: &Image) -> Option<Result<Plan, Impossible>> {
+    fn planned(&self, image: &Image) -> Option<Result<Plan, PlanError>> {
         let request = self.scaling.request.as_ref()?;
         let brokers = image.cluster.brokers.values().map(|broker| Broker {
             id: BrokerId(broker.id),

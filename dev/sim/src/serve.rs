@@ -4,25 +4,25 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::{Bytes, BytesMut};
 use milena_base::Instant;
-use milena_broker::{ClientEnd, ConnectionId, ListenerKind, QuorumEvent, Reply, ReplyTo};
+use milena_broker::{ClientConnection, ConnectionId, ListenerKind, QuorumEvent, Reply, ReplyTo};
 use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part};
 use milena_protocol::ApiKey;
 
-use crate::net::{ConnId, Host, Opener, Parcel};
+use crate::net::{ConnId, Host, Initiator, Packet};
 use crate::plan::{MILLI, SECOND, Time};
 use crate::world::{Event, World};
 
 /// The SYN retransmission interval and the connect timeout.
-const SYN_AGAIN: Time = SECOND;
+const SYN_RETRY: Time = SECOND;
 /// How often a listener that is not accepting yet is polled.
-const BACKLOG_AGAIN: Time = 5 * MILLI;
+const BACKLOG_RETRY: Time = 5 * MILLI;
 /// The port of the controllers' listener; the brokers' is another.
 pub const CONTROLLER_PORT: u16 = 9093;
 pub const BROKER_PORT: u16 = 9092;
 
 impl World {
     /// Connects to a node's listener as soon as the network allows.
-    pub fn connect(&mut self, opener: Opener, server: usize, listener: usize) -> ConnId {
+    pub fn connect(&mut self, opener: Initiator, server: usize, listener: usize) -> ConnId {
         let from = self.host_of(opener);
         let conn = self.net.add(opener, from, server, listener);
         let at = self.now + self.net.delay(from, server);
@@ -30,10 +30,10 @@ impl World {
         conn
     }
 
-    fn host_of(&self, opener: Opener) -> Host {
+    fn host_of(&self, opener: Initiator) -> Host {
         match opener {
-            Opener::Link { node, .. } => node,
-            Opener::Client { index, .. } => self.nodes.len() + index,
+            Initiator::Link { node, .. } => node,
+            Initiator::Client { index, .. } => self.nodes.len() + index,
         }
     }
 
@@ -48,12 +48,12 @@ impl World {
         let (server, listener, opener) = (conn.server, conn.listener, conn.opener);
         let from = self.host_of(opener);
         if !self.net.meets(from, server) || self.nodes[server].is_dark() {
-            return self.at(now + SYN_AGAIN, Event::Syn { conn: id });
+            return self.at(now + SYN_RETRY, Event::Syn { conn: id });
         }
         let life = self.nodes[server].life;
         let live = self.nodes[server].live.as_ref();
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let client = live.map(|live| ClientEnd {
+        let client = live.map(|live| ClientConnection {
             connection: ConnectionId(id),
             host,
             port: 0,
@@ -64,50 +64,50 @@ impl World {
         let accepts = live.is_some_and(|live| !live.left);
         if live.is_some_and(|live| !live.serves(listener)) {
             // The listener is bound but not accepting yet.
-            return self.at(now + BACKLOG_AGAIN, Event::Syn { conn: id });
+            return self.at(now + BACKLOG_RETRY, Event::Syn { conn: id });
         }
         let conn = self.net.get(id).expect("it was there");
         let parcel = if accepts {
             conn.end = Some(Connection::new(Limits::default()));
             conn.client = client;
             conn.server_life = life;
-            Parcel::Opened
+            Packet::Opened
         } else {
-            Parcel::Refused
+            Packet::Refused
         };
         let departure = self.net.send(id, false, parcel, now);
         self.depart(departure);
     }
 
-    pub fn arrive_at_server(&mut self, id: ConnId, parcel: Parcel) {
+    pub fn arrive_at_server(&mut self, id: ConnId, parcel: Packet) {
         let Some(conn) = self.net.get(id) else {
             return;
         };
         let Some(end) = &mut conn.end else {
             // Data sent to a closed end triggers a reset, unless the machine has no power.
-            if let Parcel::Frame(_) = parcel {
+            if let Packet::Frame(_) = parcel {
                 let dark = self.nodes[conn.server].is_dark();
                 if !dark {
-                    let departure = self.net.send(id, false, Parcel::Closed, self.now);
+                    let departure = self.net.send(id, false, Packet::Closed, self.now);
                     self.depart(departure);
                 }
             }
             return self.net.forget_if_closed(id);
         };
         match parcel {
-            Parcel::Frame(bytes) => {
+            Packet::Frame(bytes) => {
                 end.read_buffer().extend_from_slice(&bytes);
                 self.digest.bytes(&bytes);
                 self.note_contact(id, &bytes);
                 self.serve(id);
             }
-            Parcel::Closed | Parcel::Opened | Parcel::Refused => {
+            Packet::Closed | Packet::Opened | Packet::Refused => {
                 conn.end = None;
                 let (server, listener) = (conn.server, conn.listener);
                 self.net.forget_if_closed(id);
                 self.hung_up(server, id);
                 if self.serves_controllers(server, listener) {
-                    let ended = QuorumEvent::HungUp(ConnectionId(id));
+                    let ended = QuorumEvent::Disconnected(ConnectionId(id));
                     self.post(server, ended.into());
                 }
             }
@@ -123,7 +123,7 @@ impl World {
             return;
         };
         let (server, listener, opener) = (conn.server, conn.listener, conn.opener);
-        let Opener::Link { node, .. } = opener else {
+        let Initiator::Link { node, .. } = opener else {
             return;
         };
         if self.serves_controllers(server, listener) {
@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Returns false if this closed the connection or ended the node.
-    fn execute(&mut self, client: &ClientEnd, server: usize, incoming: Incoming) -> bool {
+    fn execute(&mut self, client: &ClientConnection, server: usize, incoming: Incoming) -> bool {
         let sequence = incoming.sequence;
         let reply = self.on_node(server, |live, now, out| {
             let caller = live.broker.caller(client, &incoming, now);
@@ -208,7 +208,7 @@ impl World {
             match bytes_of(&frame) {
                 Ok(bytes) => {
                     self.digest.bytes(&bytes);
-                    let departure = self.net.send(id, false, Parcel::Frame(bytes), self.now);
+                    let departure = self.net.send(id, false, Packet::Frame(bytes), self.now);
                     self.depart(departure);
                 }
                 Err(reason) => return self.close_server_end(id, &reason),
@@ -242,11 +242,11 @@ impl World {
         let server = conn.server;
         self.hung_up(server, id);
         self.note_node(server, format!("closes a connection: {reason}"));
-        let departure = self.net.send(id, false, Parcel::Closed, self.now);
+        let departure = self.net.send(id, false, Packet::Closed, self.now);
         self.depart(departure);
     }
 
-    pub fn arrive_at_opener(&mut self, id: ConnId, parcel: Parcel) {
+    pub fn arrive_at_opener(&mut self, id: ConnId, parcel: Packet) {
         let Some(conn) = self.net.get(id) else {
             return;
         };

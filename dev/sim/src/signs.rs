@@ -7,15 +7,15 @@ use milena_base::{Offset, TopicIdPartition};
 use milena_broker::Hosted;
 use milena_metadata::Partition;
 
-use crate::node::{Live, Rot};
-use crate::plan::Sign;
+use crate::node::{Live, Corruption};
+use crate::plan::Trigger;
 use crate::world::{Event, World};
 
 /// The changes of metadata that faults wait for.
 #[derive(Default)]
-pub struct Signs {
+pub struct Triggers {
     /// The plan indexes of the faults that are due and waiting.
-    waiting: Vec<(Sign, usize)>,
+    waiting: Vec<(Trigger, usize)>,
     /// The partitions at the last check.
     partitions: BTreeMap<TopicIdPartition, Arc<Partition>>,
     unfenced: BTreeSet<i32>,
@@ -27,8 +27,8 @@ pub struct Signs {
     pub is_over: bool,
 }
 
-impl Signs {
-    pub fn wait_for(&mut self, sign: Sign, fault: usize) {
+impl Triggers {
+    pub fn wait_for(&mut self, sign: Trigger, fault: usize) {
         self.waiting.push((sign, fault));
     }
 
@@ -38,12 +38,12 @@ impl Signs {
         self.is_over = true;
     }
 
-    fn waits_for(&self, sign: Sign) -> bool {
+    fn waits_for(&self, sign: Trigger) -> bool {
         self.waiting.iter().any(|(waits, _)| *waits == sign)
     }
 
     /// A partition's trigger starts one fault. A broker's trigger starts all that wait for it.
-    fn take(&mut self, sign: Sign, at: Option<TopicIdPartition>) -> Vec<usize> {
+    fn take(&mut self, sign: Trigger, at: Option<TopicIdPartition>) -> Vec<usize> {
         if at.is_some() && self.chosen.is_some_and(|chosen| Some(chosen) != at) {
             return Vec::new();
         }
@@ -51,7 +51,7 @@ impl Signs {
         self.waiting.retain(|(waits, fault)| {
             let is_for_all = matches!(
                 sign,
-                Sign::Unfenced | Sign::Cuts | Sign::Starts | Sign::Appends(_)
+                Trigger::Unfenced | Trigger::Truncates | Trigger::Starts | Trigger::Appends(_)
             );
             let takes = *waits == sign && (taken.is_empty() || is_for_all);
             if takes {
@@ -66,13 +66,13 @@ impl Signs {
     }
 }
 
-/// Records past the high watermark that a follower has to hold for [`Sign::Ahead`].
+/// Records past the high watermark that a follower has to hold for [`Trigger::Ahead`].
 const AHEAD: i64 = 6;
 
 impl World {
     /// Looks for a follower that has just copied more than it knows to be committed.
     pub fn look_who_is_ahead(&mut self, node: usize) {
-        if !self.signs.waits_for(Sign::Ahead) {
+        if !self.signs.waits_for(Trigger::Ahead) {
             return;
         }
         let Some(live) = &self.nodes[node].live else {
@@ -90,13 +90,13 @@ impl World {
             .into_iter()
             .find_map(ahead);
         if found.is_some() {
-            self.seen(Sign::Ahead, found);
+            self.seen(Trigger::Ahead, found);
         }
     }
 
     /// Detects a follower that has just truncated a log, and injects every fault that waits for that.
     pub fn look_who_cuts(&mut self, node: usize) {
-        if !self.signs.waits_for(Sign::Cuts) {
+        if !self.signs.waits_for(Trigger::Truncates) {
             return self.signs.end_offsets.clear();
         }
         let Some(live) = &self.nodes[node].live else {
@@ -109,7 +109,7 @@ impl World {
             cuts |= before.is_some_and(|before| end < before);
         }
         let faults = if cuts {
-            self.signs.take(Sign::Cuts, None)
+            self.signs.take(Trigger::Truncates, None)
         } else {
             Vec::new()
         };
@@ -120,7 +120,7 @@ impl World {
 
     /// Injects every fault that waits for an append of this coordinator, if one is in progress.
     pub fn look_for_append(&mut self, node: usize, mailbox: usize) {
-        let sign = Sign::Appends(mailbox);
+        let sign = Trigger::Appends(mailbox);
         let live = self.nodes[node]
             .live
             .as_ref()
@@ -133,11 +133,11 @@ impl World {
 
     /// Injects every fault that waits for a process start.
     pub fn it_starts(&mut self, node: usize) {
-        self.seen_on(Sign::Starts, node);
+        self.seen_on(Trigger::Starts, node);
     }
 
     /// Injects the faults that wait for a trigger that has occurred on a node.
-    pub fn seen_on(&mut self, sign: Sign, node: usize) {
+    pub fn seen_on(&mut self, sign: Trigger, node: usize) {
         for fault in self.signs.take(sign, None) {
             self.strikes_at(fault, node);
         }
@@ -146,28 +146,28 @@ impl World {
     /// Injects a waiting fault on a node.
     fn strikes_at(&mut self, fault: usize, node: usize) {
         let (_, after) = self.plan.faults[fault].on.expect("it waited");
-        self.at(self.now + after, Event::Strike(fault, Some(node as u64)));
+        self.at(self.now + after, Event::Inject(fault, Some(node as u64)));
     }
 
     /// Injects one fault that waits for the cleaner to change the disk.
     pub fn it_cleans(&mut self, node: usize) {
-        let is_readable = self.nodes[node].bad_dir_until == 0 && self.nodes[node].rot == Rot::Sound;
+        let is_readable = self.nodes[node].bad_dir_until == 0 && self.nodes[node].rot == Corruption::Intact;
         if is_readable {
             let checked = self.partition_checks.look_at_cleaned(&self.nodes[node]);
             self.check(checked);
         }
-        if let Some(fault) = self.signs.take(Sign::Cleans, None).pop() {
+        if let Some(fault) = self.signs.take(Trigger::Cleans, None).pop() {
             self.strikes_at(fault, node);
         }
     }
 
-    fn seen(&mut self, sign: Sign, at: Option<TopicIdPartition>) {
+    fn seen(&mut self, sign: Trigger, at: Option<TopicIdPartition>) {
         let faults = self.signs.take(sign, at);
         let all = self.partitions();
         let place = all.iter().position(|(id, ..)| Some(*id) == at);
         for fault in faults {
             let (_, after) = self.plan.faults[fault].on.expect("it waited");
-            let strike = Event::Strike(fault, place.map(|place| place as u64));
+            let strike = Event::Inject(fault, place.map(|place| place as u64));
             self.at(self.now + after, strike);
         }
     }
@@ -192,12 +192,12 @@ impl World {
             let Some(before) = before else { continue };
             let leader = partition.leader;
             if leader != before.leader && leader > 0 {
-                seen.push((Sign::Elected, Some(at)));
+                seen.push((Trigger::Elected, Some(at)));
             }
             let end = |id| self.log_end(id, at);
             let mut joined = partition.isr.iter().filter(|id| !before.isr.contains(id));
             if joined.any(|id| end(*id) < end(leader)) {
-                seen.push((Sign::Joined, Some(at)));
+                seen.push((Trigger::Joined, Some(at)));
             }
         }
         let image = self.newest();
@@ -206,7 +206,7 @@ impl World {
             .flat_map(|image| image.cluster.brokers.values());
         let unfenced: BTreeSet<i32> = brokers.filter(|b| !b.fenced).map(|b| b.id).collect();
         if unfenced.difference(&self.signs.unfenced).next().is_some() {
-            seen.push((Sign::Unfenced, None));
+            seen.push((Trigger::Unfenced, None));
         }
         self.signs.unfenced = unfenced;
         if first {

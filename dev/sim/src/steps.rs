@@ -9,7 +9,7 @@ use milena_disk::Op;
 
 use crate::coordinator_checks::commits_own_records;
 use crate::node::{
-    CATCH_UP, CLEANER, Ended, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
+    CATCH_UP, CLEANER, ExitKind, FOLLOWERS, GROUPS, Live, METADATA, NextStep, QUORUM, SHARE_STATE,
     TRANSACTIONS, mailbox_of,
 };
 use crate::partition_checks::broken;
@@ -190,7 +190,7 @@ impl World {
         if at < state.next {
             let live = self.nodes[node].live.as_mut().expect("it was there");
             live.slots[slot].next = at;
-            self.at(at, Event::Mail { node, life, slot });
+            self.at(at, Event::RunMailbox { node, life, slot });
         }
     }
 
@@ -261,7 +261,7 @@ impl World {
             Action::Deferred(work) => {
                 self.on_node(node, |_, now, out| work.carry_out(now, out));
             }
-            Action::Large(response) => {
+            Action::LargeReply(response) => {
                 self.on_node(node, |_, _, out| response.send(out));
             }
             Action::Remote(task) => {
@@ -276,7 +276,7 @@ impl World {
                 live.unfenced = true;
                 self.note_node(node, "serves");
             }
-            Action::Left => self.leave(node),
+            Action::ShutdownApproved => self.leave(node),
             Action::Halt(reason) => self.halt(node, &reason),
             _ => self.schedule_waiters(node),
         }
@@ -325,7 +325,7 @@ impl World {
         }
         match self.nodes[node].armed {
             // Data that a failed fsync left only in the cache is unreliable.
-            Some((Ended::Powerless, down)) => self.lose_power(node, down),
+            Some((ExitKind::PowerLoss, down)) => self.lose_power(node, down),
             _ => self.kill(node, SECOND),
         }
     }

@@ -8,20 +8,20 @@ use milena_base::Digest;
 use milena_broker::Hosted;
 use milena_records::{Batch, ControlType, Limits};
 
-use crate::partition_checks::{Broken, Check, broken, walk};
+use crate::partition_checks::{Violation, Check, broken, walk};
 
 /// Keys that the workload writes at a time.
 const KEYS: u64 = 4;
 /// Each key is written this many times and then retired, so some stay deleted.
-const TIMES: u64 = 3;
+const WRITES_PER_KEY: u64 = 3;
 /// One in this many records is a tombstone.
-const DELETES: u64 = 5;
+const TOMBSTONE_ONE_IN: u64 = 5;
 
 /// The key and value of a record of the workload, by its number.
 pub fn keyed(number: u64) -> (Bytes, Option<Bytes>) {
     let bytes = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
-    let key = number / (KEYS * TIMES) * KEYS + number % KEYS;
-    let value = !number.is_multiple_of(DELETES);
+    let key = number / (KEYS * WRITES_PER_KEY) * KEYS + number % KEYS;
+    let value = !number.is_multiple_of(TOMBSTONE_ONE_IN);
     (bytes(key), value.then(|| bytes(number)))
 }
 
@@ -54,18 +54,18 @@ impl Stored {
 
 /// The last record of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Last {
+pub struct LastRecord {
     pub offset: i64,
     pub deletes: bool,
 }
 
 /// A replica's records, each with its key and whether it is a tombstone.
-pub type Kept = BTreeMap<i64, (Bytes, bool)>;
+pub type RetainedRecords = BTreeMap<i64, (Bytes, bool)>;
 
 /// The records currently in a replica's log.
-pub fn kept(hosted: &Hosted) -> Result<Kept, Broken> {
+pub fn kept(hosted: &Hosted) -> Result<RetainedRecords, Violation> {
     let reader = hosted.partition.reader();
-    let mut kept = Kept::new();
+    let mut kept = RetainedRecords::new();
     walk(hosted, reader.log_start(), reader.log_end(), |batch| {
         for record in batch.records(Limits::default()).flatten() {
             if let Some(key) = record.key.filter(|_| !batch.header().is_control()) {
@@ -144,7 +144,7 @@ impl Table {
     }
 
     /// The last record of each key.
-    pub fn last(&self) -> BTreeMap<&Bytes, Last> {
+    pub fn last(&self) -> BTreeMap<&Bytes, LastRecord> {
         let undone = self.undone();
         let decided = self
             .records
@@ -153,13 +153,13 @@ impl Table {
         let last = decided.filter_map(|(offset, record)| {
             let deletes = record.value.is_none();
             let offset = *offset;
-            Some((record.key.as_ref()?, Last { offset, deletes }))
+            Some((record.key.as_ref()?, LastRecord { offset, deletes }))
         });
         last.collect()
     }
 
     /// [5]: a tombstone is removed only after all earlier records of its key. Otherwise the key would reappear.
-    pub fn check_cleaned(&self, before: &Kept, after: &Kept, who: &str) -> Check {
+    pub fn check_cleaned(&self, before: &RetainedRecords, after: &RetainedRecords, who: &str) -> Check {
         for (key, last) in self.last() {
             let is_removed = before.contains_key(&last.offset) && !after.contains_key(&last.offset);
             if !last.deletes || !is_removed {
@@ -209,7 +209,7 @@ mod tests {
             records: BTreeMap::from([(3, stored(Some(&key))), (7, stored(None))]),
             end: 8,
         };
-        let all = Kept::from([(3, (key.clone(), false)), (7, (key.clone(), true))]);
+        let all = RetainedRecords::from([(3, (key.clone(), false)), (7, (key.clone(), true))]);
         let only = |offset: i64| {
             let mut left = all.clone();
             left.retain(|at, _| *at == offset);
@@ -217,6 +217,6 @@ mod tests {
         };
         assert!(table.check_cleaned(&all, &only(3), "").is_err());
         assert!(table.check_cleaned(&all, &only(7), "").is_ok());
-        assert!(table.check_cleaned(&all, &Kept::new(), "").is_ok());
+        assert!(table.check_cleaned(&all, &RetainedRecords::new(), "").is_ok());
     }
 }

@@ -14,9 +14,9 @@ use milena_tiered::catalog::{MetadataRecord, SegmentUpdate, TOPIC};
 use milena_tiered::storage::MARKER_DIRECTORY;
 
 use crate::bucket::Bucket;
-use crate::node::{Node, Rot};
+use crate::node::{Node, Corruption};
 use crate::partition_checks::{Check, broken, walk};
-use crate::plan::{Sign, UNCLEAN_TOPIC};
+use crate::plan::{Trigger, UNCLEAN_TOPIC};
 use crate::tiered_log::{Run, Segment, TieredLog};
 use crate::world::World;
 
@@ -38,7 +38,7 @@ pub struct TierChecks {
     replayed: BTreeMap<i32, Offset>,
     checked: BTreeMap<(usize, TopicIdPartition), Checked>,
     /// The steps since the last call of `take_steps`, each with its node.
-    steps: Vec<(Sign, usize)>,
+    steps: Vec<(Trigger, usize)>,
 }
 
 impl TierChecks {
@@ -53,7 +53,7 @@ impl TierChecks {
             let name = &hosted.partition.name;
             let new = || TieredLog::new(name.to_string(), name.topic == UNCLEAN_TOPIC);
             let noted = self.logs.entry(*id).or_insert_with(new).note(hosted);
-            if node.rot != Rot::Rotten && !hosted.partition.role().offline {
+            if node.rot != Corruption::Corrupt && !hosted.partition.role().offline {
                 noted?;
             }
         }
@@ -70,7 +70,7 @@ impl TierChecks {
         Ok(())
     }
 
-    pub fn take_steps(&mut self) -> Vec<(Sign, usize)> {
+    pub fn take_steps(&mut self) -> Vec<(Trigger, usize)> {
         std::mem::take(&mut self.steps)
     }
 
@@ -109,7 +109,7 @@ impl TierChecks {
             }
         };
         self.steps
-            .push((Sign::Records(state), broker.0 as usize - 1));
+            .push((Trigger::Records(state), broker.0 as usize - 1));
         match record {
             MetadataRecord::Add(segment) => upload_is_stable(log, segment),
             MetadataRecord::Update(update) => change_state(log, &update, bucket),
@@ -130,7 +130,7 @@ impl TierChecks {
             return Ok(());
         }
         if before.is_some_and(|before| before.local_start < now.local_start) {
-            self.steps.push((Sign::Offloads, node.index));
+            self.steps.push((Trigger::Offloads, node.index));
         }
         let (epochs, mut next) = (reader.epochs(), log.start.max(log.discarded_to));
         while next < now.local_start {

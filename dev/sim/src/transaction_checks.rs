@@ -8,14 +8,14 @@ use milena_coordinator::{KeyValue, Shard};
 use milena_records::Limits;
 use milena_txn::{State, Transaction, Transactions, TxnShard};
 
-use crate::node::{Node, Rot};
-use crate::partition_checks::{Broken, Check, broken, walk};
+use crate::node::{Node, Corruption};
+use crate::partition_checks::{Violation, Check, broken, walk};
 
 const TOPIC: &str = "__transaction_state";
 
 /// [42]: checks all transactions that a node coordinates.
 pub fn are_kept(node: &Node) -> Check {
-    let readable = node.rot != Rot::Rotten && node.bad_dir_until == 0;
+    let readable = node.rot != Corruption::Corrupt && node.bad_dir_until == 0;
     let Some(live) = node.live.as_ref().filter(|_| readable) else {
         return Ok(());
     };
@@ -52,7 +52,7 @@ pub fn are_kept(node: &Node) -> Check {
     Ok(())
 }
 
-fn logged(hosted: &Hosted) -> Result<Transactions, Broken> {
+fn logged(hosted: &Hosted) -> Result<Transactions, Violation> {
     let mut logged = Transactions::new();
     let reader = hosted.partition.reader();
     walk(hosted, reader.log_start(), reader.log_end(), |batch| {

@@ -11,19 +11,19 @@ use crate::bucket::Bucket;
 use crate::clients::Client;
 use crate::clients::guest::PublishedAcls;
 use crate::election_checks::PendingElections;
-use crate::net::{ConnId, Departure, Host, Net, Opener, Parcel};
+use crate::net::{ConnId, Departure, Host, Net, Initiator, Packet};
 use crate::node::Node;
-use crate::partition_checks::{Broken, Check, PartitionChecks};
+use crate::partition_checks::{Violation, Check, PartitionChecks};
 use crate::plan::{Plan, SECOND, Time};
 use crate::quorum_checks::QuorumChecks;
 use crate::scaling::Scaling;
-use crate::signs::Signs;
+use crate::signs::Triggers;
 use crate::transcript::Transcript;
 
 /// A scheduled event.
 pub enum Event {
     /// A mailbox of a node incarnation runs.
-    Mail {
+    RunMailbox {
         node: usize,
         life: u32,
         slot: usize,
@@ -39,7 +39,7 @@ pub enum Event {
         life: u32,
     },
     /// A link's timer.
-    Line(Opener),
+    LinkTimer(Initiator),
     /// A deferred response reaches its connection's task.
     Response {
         to: ReplyTo,
@@ -58,18 +58,18 @@ pub enum Event {
     Arrive {
         conn: ConnId,
         to_server: bool,
-        parcel: Parcel,
+        parcel: Packet,
     },
     /// The opener learns that a connection was cut.
     Lost {
-        opener: Opener,
+        opener: Initiator,
         conn: ConnId,
     },
     Client {
         index: usize,
     },
     /// A controlled shutdown times out.
-    LeaveLate {
+    ShutdownTimeout {
         node: usize,
         life: u32,
     },
@@ -79,12 +79,12 @@ pub enum Event {
     /// A fault, by its index in the plan.
     Fault(usize),
     /// A fault's trigger occurred, with the index of its partition or node if it has one.
-    Strike(usize, Option<u64>),
+    Inject(usize, Option<u64>),
     Unblock(Vec<(Host, Host)>),
     /// The data held on these connections arrives.
-    Come(Vec<ConnId>),
-    Unslow(usize),
-    Unfill(usize),
+    ReleaseHeld(Vec<ConnId>),
+    RestoreLatency(usize),
+    FreeDisk(usize),
     StoreRecovers(usize),
     RepairObjects,
     /// The node's broken disks become usable from its next restart.
@@ -95,7 +95,7 @@ pub enum Event {
         life: u32,
     },
     /// A check of the run's progress.
-    Look,
+    Check,
 }
 
 /// The phase of a run.
@@ -115,13 +115,13 @@ pub enum Phase {
 /// How a run failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    pub broken: Broken,
+    pub broken: Violation,
     pub at: Time,
 }
 
 /// Statistics of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct Stats {
     pub events: u64,
     pub messages: u64,
     pub faults: u64,
@@ -136,7 +136,7 @@ pub struct Figures {
     pub images_compared: u64,
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Stats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -172,7 +172,7 @@ pub struct World {
     pub quorum_checks: QuorumChecks,
     pub acls: PublishedAcls,
     pub scaling: Scaling,
-    pub signs: Signs,
+    pub signs: Triggers,
     /// Whether a disk was corrupted, so that readers may see a bad checksum.
     pub has_rotted: bool,
     /// The number of topics that were deleted and recreated.
@@ -182,7 +182,7 @@ pub struct World {
     pub transcript: Transcript,
     pub failure: Option<Failure>,
     pub phase: Phase,
-    pub figures: Figures,
+    pub figures: Stats,
 }
 
 /// The number of events after which a run is considered endless.
@@ -213,7 +213,7 @@ impl World {
             quorum_checks: QuorumChecks::default(),
             acls: PublishedAcls::default(),
             scaling: Scaling::default(),
-            signs: Signs::default(),
+            signs: Triggers::default(),
             has_rotted: false,
             remade: 0,
             pending_elections: PendingElections::new(),
@@ -221,7 +221,7 @@ impl World {
             transcript,
             failure: None,
             phase: Phase::Starting,
-            figures: Figures::default(),
+            figures: Stats::default(),
         }
     }
 
@@ -341,23 +341,23 @@ impl World {
     /// The node that must be running to handle an event.
     fn node_of(&mut self, event: &Event) -> Option<usize> {
         match event {
-            Event::Mail { node, .. }
+            Event::RunMailbox { node, .. }
             | Event::Waiters { node, .. }
             | Event::Remote { node, .. }
             | Event::Response { node, .. }
-            | Event::Line(Opener::Link { node, .. }) => Some(*node),
+            | Event::LinkTimer(Initiator::Link { node, .. }) => Some(*node),
             Event::Arrive {
                 conn, to_server, ..
             } => {
                 let conn = self.net.get(*conn)?;
                 match (to_server, conn.opener) {
                     (true, _) => Some(conn.server),
-                    (false, Opener::Link { node, .. }) => Some(node),
-                    (false, Opener::Client { .. }) => None,
+                    (false, Initiator::Link { node, .. }) => Some(node),
+                    (false, Initiator::Client { .. }) => None,
                 }
             }
             Event::Lost {
-                opener: Opener::Link { node, .. },
+                opener: Initiator::Link { node, .. },
                 ..
             } => Some(*node),
             _ => None,
@@ -371,18 +371,18 @@ impl World {
 
     fn handle(&mut self, event: Event) {
         match event {
-            Event::Mail { node, life, slot } if self.lives(node, life) => self.mail(node, slot),
+            Event::RunMailbox { node, life, slot } if self.lives(node, life) => self.mail(node, slot),
             Event::Waiters { node, life } if self.lives(node, life) => self.waiters(node),
             Event::Remote { node, life } if self.lives(node, life) => self.run_remote(node),
             Event::Remote { .. } => {}
-            Event::Line(opener) => self.line_due(opener),
+            Event::LinkTimer(opener) => self.line_due(opener),
             Event::Response {
                 to,
                 reply,
                 node,
                 life,
             } if self.lives(node, life) => self.send_deferred_response(to, reply),
-            Event::Mail { .. } | Event::Waiters { .. } | Event::Response { .. } => {}
+            Event::RunMailbox { .. } | Event::Waiters { .. } | Event::Response { .. } => {}
             Event::Syn { conn } => self.syn(conn),
             Event::Unmuted { conn } => self.unmuted(conn),
             Event::Arrive {
@@ -395,25 +395,25 @@ impl World {
                 to_server: false,
                 parcel,
             } => self.arrive_at_opener(conn, parcel),
-            Event::Lost { opener, conn } => self.deliver_to_initiator(opener, conn, Parcel::Closed),
+            Event::Lost { opener, conn } => self.deliver_to_initiator(opener, conn, Packet::Closed),
             Event::Client { index } => self.client_due(index),
-            Event::LeaveLate { node, life } => self.leave_late(node, life),
+            Event::ShutdownTimeout { node, life } => self.leave_late(node, life),
             Event::Boot { node } => self.boot(node),
             Event::Fault(at) => self.fault(at),
-            Event::Strike(at, partition) => self.strike(at, partition),
+            Event::Inject(at, partition) => self.strike(at, partition),
             Event::Unblock(ways) => self.unblock(&ways),
-            Event::Come(ids) => {
+            Event::ReleaseHeld(ids) => {
                 let departures = self.net.arrive(&ids, self.now);
                 self.depart_all(departures);
             }
-            Event::Unslow(node) => self.net.set_slow(node, 1),
-            Event::Unfill(node) => self.unfill(node),
+            Event::RestoreLatency(node) => self.net.set_slow(node, 1),
+            Event::FreeDisk(node) => self.unfill(node),
             Event::StoreRecovers(node) => self.set_store_fault(node, None),
             Event::RepairObjects => self.repair_objects(),
             Event::Repair(node) => self.repair(node),
             Event::Fail { node, life } if self.lives(node, life) => self.lose_power(node, SECOND),
             Event::Fail { .. } => {}
-            Event::Look => self.look(),
+            Event::Check => self.look(),
         }
     }
 

@@ -10,30 +10,30 @@ use std::sync::Mutex;
 const PORTS: Range<u16> = 10_000..32_700;
 const BLOCK: u16 = 100;
 /// Some programs also use the ports that follow the one they are given.
-const APART: u16 = 5;
+const PORT_SPACING: u16 = 5;
 
-struct Claimed {
+struct PortAllocator {
     blocks: Vec<TcpListener>,
     left: Range<u16>,
 }
 
-static CLAIMED: Mutex<Claimed> = Mutex::new(Claimed {
+static PORT_ALLOCATOR: Mutex<PortAllocator> = Mutex::new(PortAllocator {
     blocks: Vec::new(),
     left: 0..0,
 });
 
 /// Returns free loopback ports that no other test gets. Prefer port 0 if the node can listen on it.
 pub fn free_ports<const N: usize>() -> [u16; N] {
-    let mut claimed = CLAIMED.lock().expect("no panic while held");
+    let mut claimed = PORT_ALLOCATOR.lock().expect("no panic while held");
     [(); N].map(|()| claimed.next())
 }
 
-impl Claimed {
+impl PortAllocator {
     fn next(&mut self) -> u16 {
         loop {
             if let Some(port) = self
                 .left
-                .find(|port| port % APART == 0 && listen(*port).is_some())
+                .find(|port| port % PORT_SPACING == 0 && listen(*port).is_some())
             {
                 return port;
             }

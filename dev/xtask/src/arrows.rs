@@ -93,7 +93,7 @@ fn position(krate: &str) -> Option<(&'static Group, usize)> {
 
 /// A dependency as a `Cargo.toml` names it.
 #[derive(Debug, PartialEq)]
-struct Arrow {
+struct Dependency {
     to: String,
     dev: bool,
 }
@@ -152,7 +152,7 @@ fn check_manifest((path, manifest): (CratePath<'_>, &str)) -> Vec<String> {
     violations
 }
 
-fn is_allowed(from: &str, arrow: &Arrow) -> bool {
+fn is_allowed(from: &str, arrow: &Dependency) -> bool {
     let Some((own_group, own_level)) = position(from) else {
         return true;
     };
@@ -175,7 +175,7 @@ fn is_allowed(from: &str, arrow: &Arrow) -> bool {
 }
 
 /// The dependencies of a manifest, in its order.
-fn arrows(manifest: &str) -> Vec<Arrow> {
+fn arrows(manifest: &str) -> Vec<Dependency> {
     let mut section = "";
     let mut arrows = Vec::new();
     for line in manifest.lines().map(str::trim) {
@@ -187,7 +187,7 @@ fn arrows(manifest: &str) -> Vec<Arrow> {
         {
             let to = key.split('.').next().unwrap_or(key).trim().to_owned();
             let dev = section.ends_with("dev-dependencies");
-            arrows.push(Arrow { to, dev });
+            arrows.push(Dependency { to, dev });
         }
     }
     arrows
@@ -232,7 +232,7 @@ mod tests {
     fn only_downwards() {
         let refused = |from, to: &str, dev| {
             let to = to.to_owned();
-            !is_allowed(from, &Arrow { to, dev })
+            !is_allowed(from, &Dependency { to, dev })
         };
         assert!(!refused("log", "milena-disk", false));
         assert!(!refused("replica", "milena-log", false));

@@ -14,7 +14,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("mvn", "-v"),
 ];
 /// The number of those programs that are also needed without Apache Kafka.
-const OWN_NEEDED: usize = 2;
+const NEEDED_WITHOUT_KAFKA: usize = 2;
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     match arguments.split_first() {
@@ -46,7 +46,7 @@ fn benchmark(name: &str, arguments: &[String]) -> Result<(), String> {
 fn compare(arguments: &[String]) -> Result<(), String> {
     // A comparison with another build of Milena needs no JVM.
     let is_own = arguments.iter().any(|argument| argument == "--against");
-    let needed = &NEEDED[..if is_own { OWN_NEEDED } else { NEEDED.len() }];
+    let needed = &NEEDED[..if is_own { NEEDED_WITHOUT_KAFKA } else { NEEDED.len() }];
     if let Some((program, _)) = needed
         .iter()
         .find(|(program, flag)| !is_installed(program, flag))

@@ -8,7 +8,7 @@ use milena_xtask::files::{self, TextFile};
 
 /// The folders and some top-level files of each crate with several folders, from the highest floor down. Names on the
 /// same floor are separated by spaces.
-const FLOORS: &[(&str, &[&str])] = &[
+const LAYERS: &[(&str, &[&str])] = &[
     ("admin", &["health", "balance"]),
     ("auth", &["acl server", "client", "kerberos", "oauth"]),
     ("backup", &["restore writer"]),
@@ -111,7 +111,7 @@ impl Source<'_> {
 
     /// The floor of a folder of this crate; 0 is the highest.
     fn floor_of(&self, folder: &str) -> Option<usize> {
-        let (_, floors) = FLOORS.iter().find(|(krate, _)| *krate == self.krate)?;
+        let (_, floors) = LAYERS.iter().find(|(krate, _)| *krate == self.krate)?;
         let has_it = |floor: &&str| floor.split(' ').any(|name| name == folder);
         floors.iter().position(has_it)
     }

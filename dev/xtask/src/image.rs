@@ -4,7 +4,7 @@ use std::path::{Path, absolute};
 use std::process::Command;
 
 use crate::files;
-use crate::release::{Built, Platform, debug_binary, succeed};
+use crate::release::{Binaries, Platform, debug_binary, succeed};
 
 pub fn run(arguments: &[String]) -> Result<(), String> {
     let (platforms, [output]) = Platform::named(arguments)? else {
@@ -20,7 +20,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
         binaries.push((platform.arch, binary));
     }
     let tools = tools.map_or_else(|| debug_binary("milena"), Ok)?;
-    let built = binaries.into_iter().map(|(arch, binary)| Built {
+    let built = binaries.into_iter().map(|(arch, binary)| Binaries {
         arch,
         binary,
         tools: tools.clone(),
@@ -29,7 +29,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 }
 
 /// Writes one archive with an image for each binary.
-pub fn make(binaries: &[Built], output: &Path) -> Result<(), String> {
+pub fn make(binaries: &[Binaries], output: &Path) -> Result<(), String> {
     let first = binaries.first().ok_or("the image needs a platform")?;
     let mut image = Command::new(files::root().join("docker/image"));
     for built in binaries {

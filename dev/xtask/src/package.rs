@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 
 use crate::files;
-use crate::release::{Built, Platform, succeed, version};
+use crate::release::{Binaries, Platform, succeed, version};
 
 /// Project files and their paths in the package.
 const FILES: &[(&str, &str)] = &[
@@ -23,7 +23,7 @@ const FILES: &[(&str, &str)] = &[
 ];
 /// The conffile, which dpkg preserves if it was modified, and a pristine copy for comparison.
 const CONFIGURATION: &str = "etc/kafka/server.properties";
-const AS_IT_CAME: &str = "usr/share/milena/server.properties";
+const PRISTINE_CONFIGURATION: &str = "usr/share/milena/server.properties";
 /// An alias for existing scripts that run `systemctl restart kafka`. A unit of that name in /etc takes precedence.
 const OTHER_UNIT_NAME: &str = "usr/lib/systemd/system/kafka.service";
 
@@ -70,7 +70,7 @@ pub fn run(arguments: &[String]) -> Result<(), String> {
 }
 
 /// Writes `milena_VERSION_ARCH.deb` to `dir`. `compression` is a value for `dpkg-deb -Z`.
-pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, String> {
+pub fn make(built: &Binaries, compression: &str, dir: &Path) -> Result<PathBuf, String> {
     let version = version()?;
     let root = files::root().join("target/package").join(built.arch);
     let _ = fs::remove_dir_all(&root);
@@ -80,7 +80,7 @@ pub fn make(built: &Built, compression: &str, dir: &Path) -> Result<PathBuf, Str
     for (from, to) in FILES {
         put(&files::root().join(from), &root.join(to))?;
     }
-    put(&root.join(CONFIGURATION), &root.join(AS_IT_CAME))?;
+    put(&root.join(CONFIGURATION), &root.join(PRISTINE_CONFIGURATION))?;
     let link = root.join(OTHER_UNIT_NAME);
     symlink("milena.service", &link).map_err(|error| format!("{}: {error}", link.display()))?;
     let control = [
@@ -126,7 +126,7 @@ fn put(from: &Path, to: &Path) -> Result<(), String> {
 }
 
 /// Fills in the placeholders of `debian/control`.
-fn control(built: &Built, version: &str, root: &Path) -> Result<String, String> {
+fn control(built: &Binaries, version: &str, root: &Path) -> Result<String, String> {
     let kibibytes = output("du -sk --apparent-size --exclude=DEBIAN . | cut -f1", root)?;
     let glibc = "readelf -V usr/bin/milena | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -n 1";
     let glibc = output(glibc, root)?;

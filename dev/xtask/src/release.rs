@@ -28,7 +28,7 @@ pub struct Platform {
 
 /// The binaries for an image or a package.
 #[derive(Clone, Debug)]
-pub struct Built {
+pub struct Binaries {
     pub arch: &'static str,
     pub binary: PathBuf,
     /// The binary for the host, which creates the symbolic links of the tools.
@@ -36,7 +36,7 @@ pub struct Built {
 }
 
 /// The platforms named on the command line, if any, and the remaining arguments.
-type Named<'a> = (Option<Vec<Platform>>, &'a [String]);
+type ParsedPlatforms<'a> = (Option<Vec<Platform>>, &'a [String]);
 
 impl Platform {
     /// Parses `linux/ARCH` or `ARCH`.
@@ -49,7 +49,7 @@ impl Platform {
     }
 
     /// Parses a leading `--platform linux/ARCH,…` or `--arch ARCH,…`.
-    pub fn named(arguments: &[String]) -> Result<Named<'_>, String> {
+    pub fn named(arguments: &[String]) -> Result<ParsedPlatforms<'_>, String> {
         match arguments {
             [flag, names, rest @ ..] if flag == "--platform" || flag == "--arch" => {
                 let named = names
@@ -101,14 +101,14 @@ impl Platform {
         self.target.split('-').next() == Some(std::env::consts::ARCH)
     }
 
-    pub fn build(&self) -> Result<Built, String> {
+    pub fn build(&self) -> Result<Binaries, String> {
         let binary = self.binary()?;
         let tools = if self.is_own() {
             binary.clone()
         } else {
             debug_binary("milena")?
         };
-        Ok(Built {
+        Ok(Binaries {
             arch: self.arch,
             binary,
             tools,

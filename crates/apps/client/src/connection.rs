@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use milena_base::{ErrorCode, Instant};
 use milena_connection::{
-    Action, RawResponse, Closed, Link, LinkOptions, LoginWork, NotSent, CallError, Versions, call,
+    Action, RawResponse, Closed, Link, LinkOptions, LoginWork, SendError, CallError, Versions, call,
 };
 use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Request};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
-use crate::security::{Security, Unsecured, tls_cause};
+use crate::security::{Security, HandshakeError, tls_cause};
 use crate::{Address, ClientConfig, Error};
 
 /// The state shared by both tasks and all handles.
@@ -145,7 +145,7 @@ impl Shared {
 
     fn error(&self, reason: Closed) -> Error {
         match reason {
-            Closed::Refused(_, code) => {
+            Closed::Rejected(_, code) => {
                 let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
                 Error::refused(code, None)
             }
@@ -201,11 +201,11 @@ impl Connection {
         stream.set_nodelay(true).ok();
         let secured = security.secure(stream, &address.host, connecting).await;
         let (reading, writing) = secured.map_err(|reason| match reason {
-            Unsecured::Refused(reason) => Error::Tls {
+            HandshakeError::Refused(reason) => Error::Tls {
                 peer: peer.clone(),
                 reason,
             },
-            Unsecured::Ended(reason) => Error::Disconnected {
+            HandshakeError::Closed(reason) => Error::Disconnected {
                 peer: peer.clone(),
                 reason: format!("TLS handshake failed: {reason}"),
             },
@@ -324,9 +324,9 @@ impl Connection {
                 self.wake.try_send(()).ok();
                 return Ok(version);
             }
-            Err(NotSent::Closed) => return Err(self.shared.ended()),
-            Err(NotSent::Unsupported) => format!("the API {}", R::API_KEY),
-            Err(NotSent::Form(error)) => format!("{} as requested: {error}", R::API_KEY),
+            Err(SendError::Closed) => return Err(self.shared.ended()),
+            Err(SendError::Unsupported) => format!("the API {}", R::API_KEY),
+            Err(SendError::Encode(error)) => format!("{} as requested: {error}", R::API_KEY),
         };
         Err(Error::Unsupported {
             peer: self.shared.peer.clone(),

@@ -24,7 +24,7 @@ use crate::{Client, Error, Node, Target};
 
 /// A group in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
+pub struct GroupListing {
     pub id: String,
     pub group_type: String,
     pub protocol: String,
@@ -64,10 +64,10 @@ pub async fn list(
     client: &mut Client,
     states: &[String],
     types: &[String],
-) -> Result<Vec<Listed>, Error> {
+) -> Result<Vec<GroupListing>, Error> {
     let takes =
         |filter: &[String], value: &str| filter.is_empty() || filter.iter().any(|one| one == value);
-    let known = |group: &Listed| {
+    let known = |group: &GroupListing| {
         matches!(&group.group_type[..], "" | "Classic" | "Consumer")
             && matches!(&group.protocol[..], "" | "consumer")
     };
@@ -78,7 +78,7 @@ pub async fn list(
 }
 
 /// The groups of all brokers and of every type, sorted by id.
-pub async fn list_all(client: &mut Client) -> Result<Vec<Listed>, Error> {
+pub async fn list_all(client: &mut Client) -> Result<Vec<GroupListing>, Error> {
     let request = ListGroupsRequest::default();
     let groups = client.retry("findAllBrokers", async |client: &mut Client| {
         client.metadata_once(Some(&[]), false).await?;
@@ -88,7 +88,7 @@ pub async fn list_all(client: &mut Client) -> Result<Vec<Listed>, Error> {
             let connection = client.connection(Target::Node(broker)).await?;
             let response = connection.call(&request).await?;
             Error::check(response.error_code, None)?;
-            groups.extend(response.groups.iter().map(|group| Listed {
+            groups.extend(response.groups.iter().map(|group| GroupListing {
                 id: group.group_id.to_string(),
                 group_type: capitalised(&group.group_type),
                 protocol: group.protocol_type.to_string(),

@@ -168,16 +168,16 @@ impl Security {
         stream: TcpStream,
         host: &str,
         within: Duration,
-    ) -> Result<Halves, Unsecured> {
+    ) -> Result<Halves, HandshakeError> {
         let Some(tls) = &self.tls else {
             let (reading, writing) = stream.into_split();
             return Ok((Box::new(reading), Box::new(writing)));
         };
         let name =
-            ClientTls::server_name(host).map_err(|error| Unsecured::Refused(error.into()))?;
+            ClientTls::server_name(host).map_err(|error| HandshakeError::Refused(error.into()))?;
         // A store can be unreadable while it is being replaced, so this failure is retriable.
         let current = self.current_tls.as_ref().map(|load| load());
-        let current = current.transpose().map_err(Unsecured::Ended)?;
+        let current = current.transpose().map_err(HandshakeError::Closed)?;
         let config = current.as_ref().unwrap_or(tls).config();
         let shaking = TlsConnector::from(config).connect(name, stream);
         match timeout(within, shaking).await {
@@ -186,10 +186,10 @@ impl Security {
                 Ok((Box::new(reading), Box::new(writing)))
             }
             Ok(Err(error)) => Err(match tls_cause(&error) {
-                Some(reason) => Unsecured::Refused(reason),
-                None => Unsecured::Ended(error.to_string()),
+                Some(reason) => HandshakeError::Refused(reason),
+                None => HandshakeError::Closed(error.to_string()),
             }),
-            Err(_) => Err(Unsecured::Ended("no response to the TLS handshake".into())),
+            Err(_) => Err(HandshakeError::Closed("no response to the TLS handshake".into())),
         }
     }
 }
@@ -209,16 +209,16 @@ pub(crate) async fn speaks_tls(stream: TcpStream, host: &str, within: Duration) 
     };
     let secured = probe.secure(stream, host, within).await;
     // Even an untrusted certificate proves that the port uses TLS.
-    !matches!(secured, Err(Unsecured::Ended(_)))
+    !matches!(secured, Err(HandshakeError::Closed(_)))
 }
 
 /// Why the TLS handshake failed.
 #[derive(Debug)]
-pub(crate) enum Unsecured {
+pub(crate) enum HandshakeError {
     /// One side rejected the other.
     Refused(String),
     /// The connection was closed, or the peer does not use TLS.
-    Ended(String),
+    Closed(String),
 }
 
 /// The client section of the JAAS file named in `KAFKA_OPTS`.

@@ -18,7 +18,7 @@ const CONSOLE: &str = "console";
 
 /// A listener of this node that is serving.
 #[derive(Clone, Debug)]
-pub struct Own {
+pub struct NodeListener {
     /// In upper case.
     pub name: String,
     /// The advertised address.
@@ -27,15 +27,15 @@ pub struct Own {
     pub local: Address,
 }
 
-impl Own {
+impl NodeListener {
     /// Takes a listener's name, its advertised address and its bound address.
-    pub fn new(name: &str, advertised: &(String, u16), bound: (&str, u16)) -> Own {
+    pub fn new(name: &str, advertised: &(String, u16), bound: (&str, u16)) -> NodeListener {
         let host = match bound.0 {
             "" | "0.0.0.0" => "127.0.0.1",
             "::" => "::1",
             host => host,
         };
-        Own {
+        NodeListener {
             name: name.to_uppercase(),
             advertised: Address::new(advertised.0.clone(), advertised.1),
             local: Address::new(host, bound.1),
@@ -45,7 +45,7 @@ impl Own {
 
 /// A listener that the console can use.
 struct Route {
-    own: Own,
+    own: NodeListener,
     protocol: SecurityProtocol,
     /// Kafka's keys for a client, without a login or a trust store.
     properties: BTreeMap<String, String>,
@@ -53,7 +53,7 @@ struct Route {
 }
 
 impl Route {
-    fn new(config: &NodeConfig, own: &Own) -> Result<Route, String> {
+    fn new(config: &NodeConfig, own: &NodeListener) -> Result<Route, String> {
         let protocol = protocol(config, own);
         let name = &own.name;
         if protocol.has_sasl() && !has_passwords(config, name) {
@@ -95,7 +95,7 @@ pub struct Connector {
 impl Connector {
     pub fn of(
         config: &NodeConfig,
-        own: &[Own],
+        own: &[NodeListener],
         broker: Arc<dyn LocalBroker>,
     ) -> Result<Connector, String> {
         check_login_listener(config, &*broker)?;
@@ -259,8 +259,8 @@ fn check_login_listener(config: &NodeConfig, broker: &dyn LocalBroker) -> Result
 
 /// Returns the listeners to use, in order of preference. Listeners with users win, so that no page shows more than a
 /// user may see. Among those the inter-broker listener is the last resort, because it often has only the nodes' users.
-fn candidates<'a>(config: &NodeConfig, own: &'a [Own]) -> Result<Vec<&'a Own>, String> {
-    let is_controller = |own: &&Own| config.controller_listener_names().contains(&own.name);
+fn candidates<'a>(config: &NodeConfig, own: &'a [NodeListener]) -> Result<Vec<&'a NodeListener>, String> {
+    let is_controller = |own: &&NodeListener| config.controller_listener_names().contains(&own.name);
     let mut all = own.iter().filter(|own| !is_controller(own));
     let chosen = config.text(LOGIN_LISTENER).unwrap_or_default().trim();
     if !chosen.is_empty() {
@@ -268,23 +268,23 @@ fn candidates<'a>(config: &NodeConfig, own: &'a [Own]) -> Result<Vec<&'a Own>, S
         let missing = || format!("{LOGIN_LISTENER}={chosen} is not a broker listener of this node");
         return Ok(vec![found.ok_or_else(missing)?]);
     }
-    let has_users = |own: &&Own| protocol(config, own).has_sasl();
-    let is_inter_broker = |own: &&Own| own.name == config.inter_broker_listener();
+    let has_users = |own: &&NodeListener| protocol(config, own).has_sasl();
+    let is_inter_broker = |own: &&NodeListener| own.name == config.inter_broker_listener();
     let with_users = all.clone().filter(has_users);
-    let mut usable: Vec<&Own> = with_users
+    let mut usable: Vec<&NodeListener> = with_users
         .filter(|own| has_passwords(config, &own.name))
         .collect();
     if !usable.is_empty() {
         usable.sort_by_key(is_inter_broker);
         return Ok(usable);
     }
-    let is_plain = |own: &&Own| protocol(config, own) == SecurityProtocol::Plaintext;
+    let is_plain = |own: &&NodeListener| protocol(config, own) == SecurityProtocol::Plaintext;
     let best = all.max_by_key(|own| (has_users(own), is_plain(own), is_inter_broker(own)));
     let best = best.ok_or("the console needs a broker, but this node is only a controller")?;
     Ok(vec![best])
 }
 
-fn protocol(config: &NodeConfig, own: &Own) -> SecurityProtocol {
+fn protocol(config: &NodeConfig, own: &NodeListener) -> SecurityProtocol {
     let protocol = config.security_protocols().get(&own.name);
     protocol.copied().unwrap_or(SecurityProtocol::Plaintext)
 }
@@ -296,7 +296,7 @@ fn has_passwords(config: &NodeConfig, listener: &str) -> bool {
     enabled.any(|name| PASSWORD_MECHANISMS.contains(&name.trim()))
 }
 
-fn properties(own: &Own, protocol: SecurityProtocol) -> BTreeMap<String, String> {
+fn properties(own: &NodeListener, protocol: SecurityProtocol) -> BTreeMap<String, String> {
     BTreeMap::from([
         ("bootstrap.servers".into(), own.advertised.to_string()),
         ("client.id".into(), "milena-console".into()),

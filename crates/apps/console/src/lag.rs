@@ -12,7 +12,7 @@ use milena_protocol::Str;
 use milena_protocol::fetch_response::PartitionData;
 use tokio::time::timeout;
 
-use crate::queries::{self, Partition, Time};
+use crate::queries::{self, Partition, OffsetSpec};
 use crate::parts::{count, many, span};
 use crate::peek;
 
@@ -122,7 +122,7 @@ impl Lags {
         {
             return lags;
         }
-        lags.end_offsets = queries::offsets(client, &partitions, Time::End)
+        lags.end_offsets = queries::offsets(client, &partitions, OffsetSpec::End)
             .await
             .unwrap_or_default();
         let distance =
@@ -138,7 +138,7 @@ impl Lags {
 
     async fn search(&mut self, client: &mut Client, positions: Vec<Position>) {
         let partitions: Vec<Partition> = positions.iter().map(|it| it.0.clone()).collect();
-        let begins = queries::offsets(client, &partitions, Time::Beginning)
+        let begins = queries::offsets(client, &partitions, OffsetSpec::Beginning)
             .await
             .unwrap_or_default();
         let start = |position: Position| {

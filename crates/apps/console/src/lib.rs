@@ -5,7 +5,7 @@
 //!
 //! # Adding a page
 //!
-//! A page is one file in `pages/` with a `PAGE` constant, and one entry in `pages/mod.rs`. It receives a `Visit`: the
+//! A page is one file in `pages/` with a `PAGE` constant, and one entry in `pages/mod.rs`. It receives a `PageContext`: the
 //! user's client, the path and query parameters, and the submitted form. It returns markup built from the components in
 //! `parts/`; `maud` escapes all text. A page may change something only if `visit.form` is set, which means that the
 //! form's token has been verified.
@@ -33,7 +33,7 @@ use milena_auth::LocalBroker;
 use milena_config::NodeConfig;
 use milena_web::{Address, Options, Pairs, Server};
 
-pub use connector::{Connector, Own};
+pub use connector::{Connector, NodeListener};
 use proxy::Proxies;
 pub use schemas::SchemaSource;
 use session::Sessions;
@@ -50,7 +50,7 @@ impl Console {
     /// Starts the console if `console.listener` is set. `own` holds the node's listeners, which must be serving.
     pub fn start(
         config: &NodeConfig,
-        own: &[Own],
+        own: &[NodeListener],
         broker: Arc<dyn LocalBroker>,
         schemas: Option<SchemaSource>,
     ) -> Option<Result<Console, String>> {
@@ -65,7 +65,7 @@ impl Console {
     fn start_at(
         listener: &str,
         config: &NodeConfig,
-        own: &[Own],
+        own: &[NodeListener],
         broker: Arc<dyn LocalBroker>,
         schemas: Option<SchemaSource>,
     ) -> Result<Console, String> {
@@ -130,7 +130,7 @@ fn configured_token<'a>(config: &'a NodeConfig, connector: &Connector) -> Option
 }
 
 /// The host names that browsers may use for this node.
-fn hosts(address: &Address, own: &[Own]) -> Vec<String> {
+fn hosts(address: &Address, own: &[NodeListener]) -> Vec<String> {
     let advertised = own.iter().map(|own| own.advertised.host.clone());
     advertised.chain([address.host.clone()]).collect()
 }

@@ -15,14 +15,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::page_error::PageError;
 
 /// The timeout for one broker, after which the page shows the others.
-const BROKER_MAX: Duration = Duration::from_secs(4);
+const BROKER_TIMEOUT: Duration = Duration::from_secs(4);
 /// Rates are omitted for more partitions than this.
 const PARTITIONS_MAX: usize = 5000;
 /// The timeout for rates, which can be slow if a broker's disk is busy.
-const RATES_MAX: Duration = Duration::from_millis(500);
-const KNOWN_TRIES: usize = 4;
-const SEEN_TRIES: usize = 20;
-const KNOWN_PAUSE: Duration = Duration::from_millis(100);
+const RATES_TIMEOUT: Duration = Duration::from_millis(500);
+const METADATA_ATTEMPTS: usize = 4;
+const VISIBILITY_ATTEMPTS: usize = 20;
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Sends a request to each broker. The client must already know the cluster's nodes.
 async fn each_broker<R: Request>(
@@ -32,7 +32,7 @@ async fn each_broker<R: Request>(
     let brokers: Vec<i32> = client.nodes().keys().copied().collect();
     let mut sent = Vec::new();
     for (broker, connection) in client
-        .connections(&brokers, Instant::now() + BROKER_MAX)
+        .connections(&brokers, Instant::now() + BROKER_TIMEOUT)
         .await
     {
         sent.push((broker, connection.and_then(|it| it.send(request))));
@@ -40,7 +40,7 @@ async fn each_broker<R: Request>(
     let mut responses = BTreeMap::new();
     for (broker, pending) in sent {
         let response = match pending {
-            Ok(pending) => pending.within(BROKER_MAX).response().await,
+            Ok(pending) => pending.within(BROKER_TIMEOUT).response().await,
             Err(error) => Err(error),
         };
         responses.insert(broker, response);
@@ -138,16 +138,16 @@ pub async fn rates(client: &mut Client, partitions: Vec<Partition>) -> BTreeMap<
     if partitions.len() > PARTITIONS_MAX {
         return BTreeMap::new();
     }
-    let found = timeout(RATES_MAX, look_up_rates(client, &partitions)).await;
+    let found = timeout(RATES_TIMEOUT, look_up_rates(client, &partitions)).await;
     found.unwrap_or_default()
 }
 
 async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMap<Partition, f64> {
     const SECONDS: i64 = 60;
-    let end_offsets = offsets(client, partitions, Time::End)
+    let end_offsets = offsets(client, partitions, OffsetSpec::End)
         .await
         .unwrap_or_default();
-    let minute_ago = Time::At(now_millis() - SECONDS * 1000);
+    let minute_ago = OffsetSpec::At(now_millis() - SECONDS * 1000);
     let before = offsets(client, partitions, minute_ago).await;
     let before = before.unwrap_or_default();
     let rate = |(partition, end): (&Partition, &i64)| {
@@ -164,7 +164,7 @@ async fn look_up_rates(client: &mut Client, partitions: &[Partition]) -> BTreeMa
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug)]
-pub enum Time {
+pub enum OffsetSpec {
     Beginning,
     End,
     /// The first record at or after this time; −1 if there is none.
@@ -175,12 +175,12 @@ pub enum Time {
 pub async fn offsets(
     client: &mut Client,
     partitions: &[Partition],
-    time: Time,
+    time: OffsetSpec,
 ) -> Result<BTreeMap<Partition, i64>, Error> {
     let time = match time {
-        Time::Beginning => -2,
-        Time::End => -1,
-        Time::At(millis) => millis.max(0),
+        OffsetSpec::Beginning => -2,
+        OffsetSpec::End => -1,
+        OffsetSpec::At(millis) => millis.max(0),
     };
     let with_leader = partitions
         .iter()
@@ -195,18 +195,18 @@ pub async fn offsets(
 
 /// Waits until a change is visible at the broker, which learns of it shortly after the controller's response.
 pub async fn seen(mut is_seen: impl AsyncFnMut() -> bool) {
-    for _ in 0..SEEN_TRIES {
+    for _ in 0..VISIBILITY_ATTEMPTS {
         if is_seen().await {
             return;
         }
-        sleep(KNOWN_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// A topic's metadata. It retries briefly, because a new topic may not have reached every broker yet.
 pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTopic, PageError> {
     let names = [Str::copy(name)];
-    for _ in 0..KNOWN_TRIES {
+    for _ in 0..METADATA_ATTEMPTS {
         let mut topics = client
             .metadata("describeTopics", Some(&names))
             .await?
@@ -222,7 +222,7 @@ pub async fn topic(client: &mut Client, name: &str) -> Result<MetadataResponseTo
             Error::check_topic(name, topic.error_code)?;
             return Ok(topic);
         }
-        sleep(KNOWN_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
     Err(PageError::not_there(format!(
         "Topic {name} does not exist, or you are not authorized to describe it."

@@ -95,7 +95,7 @@ impl Session {
     }
 }
 
-struct Open {
+struct OpenSession {
     /// The value of the browser's cookie.
     id: Secret,
     session: Arc<Session>,
@@ -103,7 +103,7 @@ struct Open {
     used: Instant,
 }
 
-impl Drop for Open {
+impl Drop for OpenSession {
     fn drop(&mut self) {
         self.session.is_closed.store(true, Ordering::Release);
     }
@@ -113,7 +113,7 @@ impl Drop for Open {
 pub struct Sessions {
     /// The login token, if the cluster has no users.
     token: Option<Secret>,
-    open: Mutex<Vec<Open>>,
+    open: Mutex<Vec<OpenSession>>,
 }
 
 impl Sessions {
@@ -143,7 +143,7 @@ impl Sessions {
         {
             open.swap_remove(at);
         }
-        open.push(Open {
+        open.push(OpenSession {
             id: Secret::new(&id),
             session,
             since: now,
@@ -164,7 +164,7 @@ impl Sessions {
     }
 
     /// The sessions that have not expired.
-    fn current(&self) -> MutexGuard<'_, Vec<Open>> {
+    fn current(&self) -> MutexGuard<'_, Vec<OpenSession>> {
         let mut open = lock(&self.open);
         open.retain(|open| open.used.elapsed() < IDLE_MAX && open.since.elapsed() < AGE_MAX);
         open

@@ -7,13 +7,13 @@ use milena_web::{ResponseFuture, Body, Pairs, Request, Response};
 
 use crate::connector::Connector;
 use crate::pages::{self, PAGES, login};
-use crate::parts::{Frame, Tools, error_banner};
+use crate::parts::{Layout, CommandLines, error_banner};
 use crate::proxy::Proxies;
 use crate::random;
 use crate::schemas::SchemaSource;
 use crate::session::{Session, Sessions};
 use crate::page_error::PageError;
-use crate::visit::{Grow, Page, Shown, Visit, new_client};
+use crate::visit::{StreamBody, Page, PageResponse, PageContext, new_client};
 
 const STYLE: &str = include_str!("../assets/console.css");
 const SCRIPT: &str = include_str!("../assets/console.js");
@@ -178,31 +178,31 @@ impl Site {
         };
         let query = request.query();
         let notice = query.get("done").and_then(|key| session.take_notice(key));
-        let visit = Visit {
+        let visit = PageContext {
             client: new_client(&session),
             names,
             query,
             form,
-            tools: Tools::new(&self.connector.address(), session.user.is_some()),
+            tools: CommandLines::new(&self.connector.address(), session.user.is_some()),
             session: session.clone(),
         };
         let shown = (page.show)(visit).await;
-        let frame = |title| Frame {
+        let frame = |title| Layout {
             session: Some(&session),
             page: Some(page),
             title,
             notice: notice.as_deref(),
         };
         match shown {
-            Ok(Shown::Page(title, body)) => html(200, frame(&title).around(&body)),
-            Ok(Shown::Rejected(status, title, body)) => html(status, frame(&title).around(&body)),
-            Ok(Shown::Growing(title, grow)) => {
+            Ok(PageResponse::Page(title, body)) => html(200, frame(&title).around(&body)),
+            Ok(PageResponse::Rejected(status, title, body)) => html(status, frame(&title).around(&body)),
+            Ok(PageResponse::Streamed(title, grow)) => {
                 // A random marker cannot occur in the page by accident.
                 let here = random::token().unwrap_or_default();
                 growing(&frame(&title).around(&maud::html! { (here) }), &here, grow)
             }
-            Ok(Shown::Moved(to)) => Response::see_other(&to),
-            Ok(Shown::Other(response)) => guarded(response),
+            Ok(PageResponse::Redirect(to)) => Response::see_other(&to),
+            Ok(PageResponse::Other(response)) => guarded(response),
             Err(error) => {
                 let title = page.name.unwrap_or(ERROR_TITLE);
                 html(error.status, frame(title).around(&error_banner(&error)))
@@ -211,7 +211,7 @@ impl Site {
     }
 
     fn error_page(&self, session: Option<&Session>, error: &PageError) -> Response {
-        let frame = Frame {
+        let frame = Layout {
             session,
             page: None,
             title: ERROR_TITLE,
@@ -255,7 +255,7 @@ pub fn html(status: u16, page: Markup) -> Response {
 }
 
 /// A streamed page whose content replaces the marker `here` in its frame.
-fn growing(frame: &Markup, here: &str, grow: Grow) -> Response {
+fn growing(frame: &Markup, here: &str, grow: StreamBody) -> Response {
     let (head, tail) = frame.0.split_once(here).unwrap_or((&frame.0, ""));
     let (head, tail) = (head.to_owned(), tail.to_owned());
     let body = Body::made(|pieces| async move {

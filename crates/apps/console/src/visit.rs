@@ -7,9 +7,9 @@ use std::sync::Arc;
 use maud::Markup;
 use milena_base::Prng;
 use milena_client::Client;
-use milena_web::{Pairs, Pieces, Response};
+use milena_web::{Pairs, ChunkSender, Response};
 
-use crate::parts::Tools;
+use crate::parts::CommandLines;
 use crate::random;
 use crate::session::Session;
 use crate::page_error::PageError;
@@ -20,13 +20,13 @@ pub struct Page {
     pub path: &'static str,
     /// The label in the navigation bar; `None` for pages that are only linked from others.
     pub name: Option<&'static str>,
-    pub show: fn(Visit) -> Showing,
+    pub show: fn(PageContext) -> PageFuture,
 }
 
-pub type Showing = Pin<Box<dyn Future<Output = Result<Shown, PageError>>>>;
+pub type PageFuture = Pin<Box<dyn Future<Output = Result<PageResponse, PageError>>>>;
 
 /// One request of a user.
-pub struct Visit {
+pub struct PageContext {
     /// Connects when it is first used, with the user's login.
     pub client: Client,
     /// The segments that matched the braces in the page's path.
@@ -36,11 +36,11 @@ pub struct Visit {
     /// The submitted form, whose token has been verified.
     pub form: Option<Pairs>,
     /// Writes the equivalent command lines.
-    pub tools: Tools,
+    pub tools: CommandLines,
     pub session: Arc<Session>,
 }
 
-impl Visit {
+impl PageContext {
     /// A field of the form or, without a form, a query parameter; empty if it is absent.
     pub fn field(&self, name: &str) -> &str {
         let pairs = self.form.as_ref().unwrap_or(&self.query);
@@ -54,19 +54,19 @@ impl Visit {
     }
 
     /// Redirects to a page, which shows the notice.
-    pub fn done(&self, notice: impl Into<String>, path: &str) -> Result<Shown, PageError> {
+    pub fn done(&self, notice: impl Into<String>, path: &str) -> Result<PageResponse, PageError> {
         let key = self.session.add_notice(notice.into());
         let mark = if path.contains('?') { '&' } else { '?' };
-        Ok(Shown::Moved(format!("{path}{mark}done={key}")))
+        Ok(PageResponse::Redirect(format!("{path}{mark}done={key}")))
     }
 
-    /// Like [`Visit::done`], and appends a warning to the notice if there is one.
+    /// Like [`PageContext::done`], and appends a warning to the notice if there is one.
     pub fn done_with_warning(
         &self,
         notice: &str,
         warning: Option<String>,
         path: &str,
-    ) -> Result<Shown, PageError> {
+    ) -> Result<PageResponse, PageError> {
         let warning = warning.map(|warning| format!(" Warning: {warning}"));
         self.done(format!("{notice}{}", warning.unwrap_or_default()), path)
     }
@@ -79,24 +79,24 @@ pub fn new_client(session: &Session) -> Client {
 }
 
 /// Streams the content of a page.
-pub type Grow = Box<dyn FnOnce(Pieces) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
+pub type StreamBody = Box<dyn FnOnce(ChunkSender) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
 
 /// The response of a page.
-pub enum Shown {
+pub enum PageResponse {
     /// A title and a body.
     Page(String, Markup),
     /// A status, a title and a body that shows a form again, so that its input is not lost.
     Rejected(u16, String, Markup),
     /// A redirect.
-    Moved(String),
+    Redirect(String),
     /// A title and a streamed body. Streaming stops when the browser closes the page.
-    Growing(String, Grow),
+    Streamed(String, StreamBody),
     /// Anything else, such as a file.
     Other(Response),
 }
 
-impl Shown {
-    pub fn page(title: impl Into<String>, body: Markup) -> Result<Shown, PageError> {
-        Ok(Shown::Page(title.into(), body))
+impl PageResponse {
+    pub fn page(title: impl Into<String>, body: Markup) -> Result<PageResponse, PageError> {
+        Ok(PageResponse::Page(title.into(), body))
     }
 }

@@ -23,13 +23,13 @@ const SCRIPTS: &[(&str, &str)] = &[
     ),
 ];
 /// Where the scripts look for this binary in the source tree.
-const BUILT: &str = "$here/../target/release/milena";
+const SOURCE_TREE_BINARY: &str = "$here/../target/release/milena";
 const PROGRAM: &str = "/usr/bin/milena";
 
 /// The directories in which the other images have the tools.
 const TOOL_DIRS: &[&str] = &["opt/kafka/bin", "opt/bitnami/kafka/bin", "usr/bin"];
 /// The start commands of those images.
-const STARTS: &[&str] = &[
+const START_PATHS: &[&str] = &[
     "etc/kafka/docker/run",
     "opt/bitnami/scripts/kafka/run.sh",
     "run.sh",
@@ -126,7 +126,7 @@ fn link_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     let named = |name: &str| [name.to_owned(), format!("{name}.sh")];
     let names: Vec<String> = milena_tools::NAMES.iter().flat_map(|n| named(n)).collect();
     let scripts = SCRIPTS.iter().map(|(name, text)| {
-        let text = text.replace(BUILT, &program.display().to_string());
+        let text = text.replace(SOURCE_TREE_BINARY, &program.display().to_string());
         ((*name).to_owned(), text)
     });
     let scripts: Vec<(String, String)> = scripts.collect();
@@ -175,7 +175,7 @@ fn image(root: &Path) -> Result<(), String> {
     for dir in TOOL_DIRS {
         link_tools(&root.join(dir), program)?;
     }
-    for path in STARTS {
+    for path in START_PATHS {
         write_script(&root.join(path), START)?;
     }
     for (path, text) in IMAGE_SCRIPTS {

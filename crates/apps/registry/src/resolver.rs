@@ -17,11 +17,11 @@ const CACHED_BYTES_MAX: usize = 16 << 20;
 const QUALIFIED: &str = "referenceFormat=qualified";
 
 /// The status and body of a response, or why there is none.
-pub type Getting = Pin<Box<dyn Future<Output = Result<(u16, String), String>>>>;
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<(u16, String), String>>>>;
 
 /// Reads schemas from a registry and caches them. Every error is a sentence for the user.
 pub struct Resolver {
-    get: Box<dyn Fn(String) -> Getting>,
+    get: Box<dyn Fn(String) -> ResponseFuture>,
     cached: BTreeMap<String, Result<Arc<Schema>, String>>,
     cached_bytes: usize,
     notation: Notation,
@@ -37,7 +37,7 @@ pub fn subject_path(subject: &str) -> String {
 
 impl Resolver {
     /// `get` receives a path and a query.
-    pub fn new(get: impl Fn(String) -> Getting + 'static) -> Resolver {
+    pub fn new(get: impl Fn(String) -> ResponseFuture + 'static) -> Resolver {
         Resolver {
             get: Box::new(get),
             cached: BTreeMap::new(),

@@ -10,7 +10,7 @@ use milena_metadata::{ConfigResource, Image, Loader};
 use milena_node_dirs::format::Ensemble;
 use milena_node_dirs::metadata_log::{bootstrap_records, metadata_partition_dir};
 use milena_protocol::{ConfigRecord, MetadataRecord, Str};
-use milena_zk_migration::{FindOldCluster, Place, ZooKeeperStart, give_back, unfinished};
+use milena_zk_migration::{FindOldCluster, NodeSettings, ZooKeeperStart, give_back, unfinished};
 
 use crate::metadata_shell::replay;
 use crate::output::out;
@@ -27,9 +27,9 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let Some((start, _)) = named else {
         return Err(format!("{path} does not set zookeeper.connect"));
     };
-    let config = NodeConfig::from_properties(&start.node_properties(&Place::default()));
+    let config = NodeConfig::from_properties(&start.node_properties(&NodeSettings::default()));
     let (config, _) = config.map_err(|error| error.to_string())?;
-    let _owners = crate::ownership::KeptOwners::of(&config);
+    let _owners = crate::ownership::OwnershipGuard::of(&config);
     let mut request = storage::request(parsed, &config)?;
     let dirs = request.directories();
     let locks = dirs.iter().map(|dir| {

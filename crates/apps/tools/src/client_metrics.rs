@@ -13,7 +13,7 @@ use crate::output::{self, Stop, out};
 const LOGGER: &str = "org.apache.kafka.tools.ClientMetricsCommand";
 const KIND: i8 = ConfigResource::CLIENT_METRICS;
 /// `DYNAMIC_CLIENT_METRICS_CONFIG`.
-const SET_HERE: i8 = 7;
+const DYNAMIC_SOURCE: i8 = 7;
 
 pub const SPEC: Spec = Spec {
     about: "Shows and changes client metrics subscriptions.",
@@ -153,7 +153,7 @@ async fn sorted(client: &mut Client) -> Result<Vec<String>, Error> {
 /// The configs that are set for a resource.
 async fn set_of(client: &mut Client, name: &str) -> Result<Vec<(String, String)>, Error> {
     let configs = resources::describe(client, KIND, name).await?.into_iter();
-    let set = configs.filter(|config| config.config_source == SET_HERE);
+    let set = configs.filter(|config| config.config_source == DYNAMIC_SOURCE);
     let pair = set.map(|c| {
         (
             c.name.to_string(),

@@ -18,7 +18,7 @@ struct Word {
 /// The command of Milena that prints these scripts.
 const COMPLETION: &str = "completion";
 /// The other commands that only Milena has.
-const OWN: &str = "adopt-store balance certs container decommission doctor install-tools recover-quorum restore secure";
+const MILENA_COMMANDS: &str = "adopt-store balance certs container decommission doctor install-tools recover-quorum restore secure";
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 /// Flags whose value is one of a few words. Any other value is completed as a file name.
@@ -181,7 +181,7 @@ _milena() {{
     local words=\"\" valued=\"\"
     if [ \"$tool\" = milena ]; then
         if [ \"$COMP_CWORD\" -le 1 ]; then
-            COMPREPLY=($(compgen -W \"{COMPLETION} {OWN} {}\" -- \"$word\"))
+            COMPREPLY=($(compgen -W \"{COMPLETION} {MILENA_COMMANDS} {}\" -- \"$word\"))
             return
         fi
         tool=${{COMP_WORDS[1]}}
@@ -218,7 +218,7 @@ fn fish() -> String {
     let shells = SHELLS.join(" ");
     let _ = writeln!(
         text,
-        "complete -c milena -n __fish_use_subcommand -f -a '{COMPLETION} {OWN}'\n\
+        "complete -c milena -n __fish_use_subcommand -f -a '{COMPLETION} {MILENA_COMMANDS}'\n\
         complete -c milena -n '__fish_seen_subcommand_from {COMPLETION}' -f -a '{shells}'"
     );
     for name in names() {

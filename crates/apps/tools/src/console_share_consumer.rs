@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use crate::connect::{self, Properties};
 use crate::console_consumer::flags::{DEFAULT_FORMATTER, FORMATTER_HELP, formatter_properties};
 use crate::console_consumer::format::Formatter;
-use crate::console_consumer::{Ended, Events, flush};
+use crate::console_consumer::{StopReason, Events, flush};
 use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, value};
 use crate::output::{self, Stop, out};
 
 const LOGGER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
-const CLOSE_LIMIT: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub const SPEC: Spec = Spec {
     about: "Reads records from a topic as a member of a share group and writes them to standard output.",
@@ -102,7 +102,7 @@ pub const SPEC: Spec = Spec {
     ],
 };
 
-const PAIRS: [(&str, &str); 3] = [
+const RENAMED_FLAGS: [(&str, &str); 3] = [
     ("consumer-property", "command-property"),
     ("consumer-config", "command-config"),
     ("property", "formatter-property"),
@@ -125,14 +125,14 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     if options.has("reject") && options.has("release") {
         return usage("At most one of --reject and --release may be specified.".into());
     }
-    for (old, new) in PAIRS {
+    for (old, new) in RENAMED_FLAGS {
         if options.has(old) && options.has(new) {
             return usage(format!(
                 "Options --{old} and --{new} cannot be specified together."
             ));
         }
     }
-    for (old, new) in PAIRS {
+    for (old, new) in RENAMED_FLAGS {
         if options.has(old) {
             out(format_args!(
                 "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
@@ -231,7 +231,7 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
     let mut count = 0;
     let ended = loop {
         if plan.messages.is_some_and(|max| count >= max) {
-            break Ended::Enough;
+            break StopReason::LimitReached;
         }
         let batch = match next(consumer, plan, &mut events).await {
             Ok(batch) => batch,
@@ -243,24 +243,24 @@ async fn consume(consumer: &mut ShareConsumer, formatter: &Formatter, plan: &Pla
     };
     let mut unreadable = None;
     let status = match ended {
-        Ended::Enough => 0,
-        Ended::Signal(number) => 128 + number,
-        Ended::OutputClosed => {
+        StopReason::LimitReached => 0,
+        StopReason::Signal(number) => 128 + number,
+        StopReason::OutputClosed => {
             output::err("Unable to write to standard out, closing consumer.\n");
             0
         }
-        Ended::Failed(reason) => {
+        StopReason::Failed(reason) => {
             let what = "Error processing message, terminating consumer process: ";
             output::log("ERROR", what, LOGGER);
             output::err(format_args!("{reason}\n"));
             0
         }
-        Ended::Unreadable(reason) => {
+        StopReason::Unreadable(reason) => {
             unreadable = Some(reason);
             1
         }
     };
-    if let Err(error) = consumer.close(CLOSE_LIMIT).await {
+    if let Err(error) = consumer.close(CLOSE_TIMEOUT).await {
         output::log("WARN", format_args!("leaving the group: {error}"), LOGGER);
     }
     output::err(format_args!("Processed a total of {count} messages\n"));
@@ -276,7 +276,7 @@ async fn next(
     consumer: &mut ShareConsumer,
     plan: &Plan,
     events: &mut Events,
-) -> Result<Vec<Delivery>, Ended> {
+) -> Result<Vec<Delivery>, StopReason> {
     let deadline = plan.timeout.map(|timeout| Instant::now() + timeout);
     loop {
         if let Some(ended) = events.pending().await {
@@ -284,13 +284,13 @@ async fn next(
         }
         // Poll briefly, so that a signal is handled promptly.
         let polled = consumer.poll(Duration::from_millis(100)).await;
-        let batch = polled.map_err(|error| Ended::Failed(output::with_exception(&error)))?;
+        let batch = polled.map_err(|error| StopReason::Failed(output::with_exception(&error)))?;
         if !batch.is_empty() {
             return Ok(batch);
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let waited = plan.timeout.unwrap_or_default().as_millis();
-            return Err(Ended::Failed(format!(
+            return Err(StopReason::Failed(format!(
                 "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
             )));
         }
@@ -304,7 +304,7 @@ fn print(
     plan: &Plan,
     batch: &[Delivery],
     count: &mut u64,
-) -> Result<(), Ended> {
+) -> Result<(), StopReason> {
     let left = plan
         .messages
         .map_or(usize::MAX, |max| (max - *count) as usize);
@@ -326,9 +326,9 @@ fn print(
             }
         }
     }
-    flush(&mut text).map_err(|_| Ended::OutputClosed)?;
+    flush(&mut text).map_err(|_| StopReason::OutputClosed)?;
     for (delivery, what) in acknowledgements {
         consumer.acknowledge(delivery, what);
     }
-    unreadable.map_or(Ok(()), |reason| Err(Ended::Unreadable(reason)))
+    unreadable.map_or(Ok(()), |reason| Err(StopReason::Unreadable(reason)))
 }

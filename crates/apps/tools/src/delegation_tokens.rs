@@ -117,7 +117,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 fn run(args: &[String]) -> Result<i32, Stop> {
     let options = SPEC.parse(args)?;
     check(&options)?;
-    let work = Work::of(&options)?;
+    let work = TokenCommand::of(&options)?;
     work.announce();
     let client = connect::open(&connect::of_flags(&options)?)?;
     let done = crate::progress::run(work.carry_out(client));
@@ -126,7 +126,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 }
 
 /// The command with its arguments.
-enum Work {
+enum TokenCommand {
     Create {
         owner: Option<String>,
         renewers: Vec<String>,
@@ -145,33 +145,33 @@ enum Work {
     },
 }
 
-impl Work {
-    fn of(options: &Options) -> Result<Work, String> {
+impl TokenCommand {
+    fn of(options: &Options) -> Result<TokenCommand, String> {
         let number = |flag: &str| {
             let number = options.number::<i64>(flag)?;
             number.ok_or_else(|| format!("Option {flag} requires an argument"))
         };
         let owners = principals(options, "owner-principal")?;
         if options.has("create") {
-            return Ok(Work::Create {
+            return Ok(TokenCommand::Create {
                 owner: owners.into_iter().next(),
                 renewers: principals(options, "renewer-principal")?,
                 life_ms: number("max-life-time-period")?,
             });
         }
         if options.has("describe") {
-            return Ok(Work::Describe { owners });
+            return Ok(TokenCommand::Describe { owners });
         }
         let hmac = BASE64_STANDARD.decode(options.value("hmac")?.unwrap_or_default());
         let hmac = hmac.map_err(|error| format!("--hmac is not valid Base64: {error}"))?;
         let hmac = Bytes::from(hmac);
         Ok(if options.has("renew") {
-            Work::Renew {
+            TokenCommand::Renew {
                 hmac,
                 period_ms: number("renew-time-period")?,
             }
         } else {
-            Work::Expire {
+            TokenCommand::Expire {
                 hmac,
                 period_ms: number("expiry-time-period")?,
             }
@@ -180,24 +180,24 @@ impl Work {
 
     fn announce(&self) {
         let line = match self {
-            Work::Create {
+            TokenCommand::Create {
                 renewers, life_ms, ..
             } => format!(
                 "Calling create token operation with renewers :[{}] , max-life-time-period :{life_ms}",
                 renewers.join(", ")
             ),
-            Work::Renew { hmac, period_ms } => format!(
+            TokenCommand::Renew { hmac, period_ms } => format!(
                 "Calling renew token operation with hmac :{} , renew-time-period :{period_ms}",
                 BASE64_STANDARD.encode(hmac)
             ),
-            Work::Expire { hmac, period_ms } => format!(
+            TokenCommand::Expire { hmac, period_ms } => format!(
                 "Calling expire token operation with hmac :{} , expire-time-period :{period_ms}",
                 BASE64_STANDARD.encode(hmac)
             ),
-            Work::Describe { owners } if owners.is_empty() => {
+            TokenCommand::Describe { owners } if owners.is_empty() => {
                 "Calling describe token operation for current user.".into()
             }
-            Work::Describe { owners } => format!(
+            TokenCommand::Describe { owners } => format!(
                 "Calling describe token operation for owners: [{}]",
                 owners.join(", ")
             ),
@@ -207,12 +207,12 @@ impl Work {
 
     async fn carry_out(self, mut client: Client) -> Result<(), Error> {
         match self {
-            Work::Create {
+            TokenCommand::Create {
                 owner,
                 renewers,
                 life_ms,
             } => create(&mut client, owner.as_deref(), &renewers, life_ms).await,
-            Work::Renew {
+            TokenCommand::Renew {
                 hmac,
                 period_ms: renew_period_ms,
             } => {
@@ -227,7 +227,7 @@ impl Work {
                 print_expiry("renew", response.expiry_timestamp_ms);
                 Ok(())
             }
-            Work::Expire {
+            TokenCommand::Expire {
                 hmac,
                 period_ms: expiry_time_period_ms,
             } => {
@@ -242,7 +242,7 @@ impl Work {
                 print_expiry("expire", response.expiry_timestamp_ms);
                 Ok(())
             }
-            Work::Describe { owners } => describe(&mut client, &owners).await,
+            TokenCommand::Describe { owners } => describe(&mut client, &owners).await,
         }
     }
 }

@@ -3,7 +3,7 @@
 use milena_base::ErrorCode;
 
 /// Error codes whose exception has another name.
-const OTHERWISE: &[(&str, &str)] = &[
+const IRREGULAR_NAMES: &[(&str, &str)] = &[
     ("CORRUPT_MESSAGE", "CorruptRecordException"),
     ("REQUEST_TIMED_OUT", "TimeoutException"),
     ("MESSAGE_TOO_LARGE", "RecordTooLargeException"),
@@ -60,7 +60,7 @@ const OTHERWISE: &[(&str, &str)] = &[
 
 /// Kafka's exception class of a code (`TopicExistsException` of `TOPIC_ALREADY_EXISTS`), with its package.
 pub fn exception(code: ErrorCode) -> String {
-    let other = OTHERWISE.iter().find(|(name, _)| *name == code.name());
+    let other = IRREGULAR_NAMES.iter().find(|(name, _)| *name == code.name());
     let name = match other {
         Some((_, class)) => class.to_string(),
         None => camel(code.name()) + "Exception",
@@ -85,7 +85,7 @@ mod tests {
         let name = |code| exception(code).rsplit('.').next().unwrap().to_string();
         assert_eq!(name(ErrorCode::GroupIdNotFound), "GroupIdNotFoundException");
         assert_eq!(name(ErrorCode::NonEmptyGroup), "GroupNotEmptyException");
-        for (code, _) in OTHERWISE {
+        for (code, _) in IRREGULAR_NAMES {
             assert!(
                 ErrorCode::ALL.iter().any(|known| known.name() == *code),
                 "{code}"

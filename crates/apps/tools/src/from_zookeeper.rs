@@ -8,7 +8,7 @@ use std::path::Path;
 use milena_config::NodeConfig;
 use milena_node_dirs::format::FormatRequest;
 use milena_zk_migration::{
-    FindOldCluster, MigratedMetadata, MigrationPreview, OldCluster, Options, Place, ZooKeeperStart,
+    FindOldCluster, MigratedMetadata, MigrationPreview, OldCluster, Options, NodeSettings, ZooKeeperStart,
 };
 
 use crate::output::out;
@@ -29,12 +29,12 @@ pub(crate) fn run(parsed: &Parsed, find: FindOldCluster) -> Result<i32, String> 
     let roles = properties.get("process.roles");
     let is_old_file = roles.is_none_or(|roles| roles.trim().is_empty());
     let config = if is_old_file {
-        NodeConfig::from_properties(&start.node_properties(&Place::default()))
+        NodeConfig::from_properties(&start.node_properties(&NodeSettings::default()))
     } else {
         NodeConfig::from_properties(&properties)
     };
     let (config, _) = config.map_err(|error| error.to_string())?;
-    let _owners = crate::ownership::KeptOwners::of(&config);
+    let _owners = crate::ownership::OwnershipGuard::of(&config);
     let mut request = storage::request(parsed, &config)?;
     if let (true, Some(node)) = (is_old_file, storage::known_node(&request)?) {
         request.node = node;

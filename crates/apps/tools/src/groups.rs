@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use milena_client::Error;
 
 use crate::connect;
-use crate::consumer_groups::collect::{self, Listed};
+use crate::consumer_groups::collect::{self, GroupListing};
 use crate::options::{
     BOOTSTRAP_SERVER, COMMAND_CONFIG, HELP, Options, Spec, VERSION, switch, value,
 };
@@ -87,7 +87,7 @@ impl Filter {
         })
     }
 
-    fn takes(&self, group: &Listed) -> bool {
+    fn takes(&self, group: &GroupListing) -> bool {
         let of_type = |name: &str| group.group_type == name;
         let of_protocol = |name: &String| group.protocol == *name;
         if let Some(name) = self.group_type {
@@ -107,7 +107,7 @@ impl Filter {
 }
 
 /// The table of the groups that match the filter.
-pub fn table(groups: &[Listed], filter: &Filter) -> String {
+pub fn table(groups: &[GroupListing], filter: &Filter) -> String {
     let groups: Vec<[&str; 3]> = groups
         .iter()
         .filter(|group| filter.takes(group))

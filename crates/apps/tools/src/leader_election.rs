@@ -13,8 +13,8 @@ use crate::exceptions::exception;
 use crate::options::{HELP, Options, Spec, VERSION, switch, value};
 use crate::output::{self, Stop, out};
 
-const LOGGER_TIMEOUT: &str = "Timeout waiting for election results";
-const FAILED: &str = "org.apache.kafka.tools.AdminCommandFailedException";
+const TIMEOUT_MESSAGE: &str = "Timeout waiting for election results";
+const FAILURE_EXCEPTION: &str = "org.apache.kafka.tools.AdminCommandFailedException";
 
 pub const SPEC: Spec = Spec {
     about: "Triggers a preferred or unclean leader election for partitions.",
@@ -107,7 +107,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
 }
 
 fn failure(text: String) -> Stop {
-    Stop::Message(format!("{text}\n{FAILED}: {text}"))
+    Stop::Message(format!("{text}\n{FAILURE_EXCEPTION}: {text}"))
 }
 
 /// The number and the name of the election type.
@@ -149,20 +149,20 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 fn request_failure(error: &Error) -> Stop {
     let text = match error.code() {
         Some(ErrorCode::ClusterAuthorizationFailed) => "Not authorized to perform leader election",
-        _ if matches!(error, Error::TimedOut { .. } | Error::NoResponse { .. }) => LOGGER_TIMEOUT,
+        _ if matches!(error, Error::TimedOut { .. } | Error::NoResponse { .. }) => TIMEOUT_MESSAGE,
         _ => "Error while making request",
     };
     Stop::Message(format!(
-        "{text}\n{FAILED}: {text}\nCaused by: {}",
+        "{text}\n{FAILURE_EXCEPTION}: {text}\nCaused by: {}",
         output::with_exception(error)
     ))
 }
 
 /// Topic and partition.
-type Named = BTreeSet<(String, i32)>;
+type PartitionSet = BTreeSet<(String, i32)>;
 
 /// The partitions to elect leaders for; `None` for all.
-fn partitions(options: &Options) -> Result<Option<Named>, Stop> {
+fn partitions(options: &Options) -> Result<Option<PartitionSet>, Stop> {
     if let Some(topic) = options.value("topic")? {
         let partition = options.number("partition")?.unwrap_or(0);
         return Ok(Some([(topic.to_owned(), partition)].into()));
@@ -175,13 +175,13 @@ fn partitions(options: &Options) -> Result<Option<Named>, Stop> {
 }
 
 /// The file's partitions.
-fn parse(text: &str) -> Result<Named, String> {
+fn parse(text: &str) -> Result<PartitionSet, String> {
     let json: serde_json::Value = serde_json::from_str(text)
         .map_err(|error| format!("Replica election data is empty: {error}"))?;
     let partitions = json.get("partitions");
     let partitions = partitions.ok_or("Replica election data is missing \"partitions\" field")?;
     let rows = partitions.as_array().ok_or("partitions is not a list")?;
-    let (mut named, mut twice) = (Named::new(), Vec::new());
+    let (mut named, mut twice) = (PartitionSet::new(), Vec::new());
     for row in rows {
         let topic = row.get("topic").and_then(|t| t.as_str());
         let partition = row.get("partition").and_then(serde_json::Value::as_i64);
@@ -205,7 +205,7 @@ fn parse(text: &str) -> Result<Named, String> {
 async fn elect(
     mut client: Client,
     election_type: i8,
-    partitions: Option<&Named>,
+    partitions: Option<&PartitionSet>,
 ) -> Result<ElectLeadersResponse, Error> {
     let topic_partitions = partitions.map(|named| {
         let mut topics: Vec<TopicPartitions> = Vec::new();
@@ -273,7 +273,7 @@ fn report(response: &ElectLeadersResponse, name: &str) -> Result<i32, Stop> {
         .iter()
         .map(|(_, reason)| format!("\n\tSuppressed: {reason}"));
     Err(Stop::Message(format!(
-        "{text}\n{FAILED}: {text}{}",
+        "{text}\n{FAILURE_EXCEPTION}: {text}{}",
         suppressed.collect::<String>()
     )))
 }

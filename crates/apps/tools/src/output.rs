@@ -129,15 +129,15 @@ pub fn out(text: impl Display) {
 }
 
 /// Detects that standard output was closed by its reader, even if nothing is written.
-pub struct Reader(Option<Sender>);
+pub struct StdoutWatcher(Option<Sender>);
 
-impl Reader {
+impl StdoutWatcher {
     /// Must be called inside of [`milena_client::run`].
-    pub fn new() -> Reader {
+    pub fn new() -> StdoutWatcher {
         let stdout = std::io::stdout().as_fd().try_clone_to_owned();
         // A regular file has no reader. Nothing is written through this handle, so blocking writes are not a concern.
         let stdout = stdout.and_then(Sender::from_owned_fd_unchecked);
-        Reader(stdout.ok())
+        StdoutWatcher(stdout.ok())
     }
 
     /// Completes when the reader has closed the pipe.

@@ -11,27 +11,27 @@ use milena_config::NodeConfig;
 use crate::output::err;
 
 /// Gives root's files in a node's directories to the directories' owners when it is dropped, so also after an error.
-pub struct KeptOwners(Vec<Owned>);
+pub struct OwnershipGuard(Vec<OwnedDir>);
 
 /// A node's directory, or the first of its ancestors that the command has to create.
-struct Owned {
+struct OwnedDir {
     path: PathBuf,
     user: u32,
     group: u32,
 }
 
-impl KeptOwners {
-    pub fn of(config: &NodeConfig) -> KeptOwners {
+impl OwnershipGuard {
+    pub fn of(config: &NodeConfig) -> OwnershipGuard {
         let dirs = config.log_dirs().iter().map(PathBuf::as_path);
         let dirs = dirs.chain([config.metadata_log_dir()]);
         let is_root = rustix::process::geteuid().is_root();
-        KeptOwners(dirs.filter(|_| is_root).filter_map(Owned::of).collect())
+        OwnershipGuard(dirs.filter(|_| is_root).filter_map(OwnedDir::of).collect())
     }
 }
 
-impl Owned {
+impl OwnedDir {
     /// A directory that does not exist yet belongs to the owner of its nearest ancestor.
-    fn of(dir: &Path) -> Option<Owned> {
+    fn of(dir: &Path) -> Option<OwnedDir> {
         let dir = std::path::absolute(dir).ok()?;
         let missing = dir.ancestors().take_while(|path| !path.exists()).last();
         let (existing, path) = match missing {
@@ -40,7 +40,7 @@ impl Owned {
         };
         let metadata = fs::metadata(existing).ok()?;
         let (user, group) = (metadata.uid(), metadata.gid());
-        (user != 0).then_some(Owned { path, user, group })
+        (user != 0).then_some(OwnedDir { path, user, group })
     }
 
     /// Links are not followed, and a file with several names is left alone: it may also be outside of the directory.
@@ -64,7 +64,7 @@ impl Owned {
     }
 }
 
-impl Drop for KeptOwners {
+impl Drop for OwnershipGuard {
     fn drop(&mut self) {
         for owned in &self.0 {
             if let Err(error) = owned.apply(&owned.path) {
@@ -89,7 +89,7 @@ mod tests {
             return;
         }
         let (dir, outside) = (temp.path().join("new/data"), temp.path().join("outside"));
-        let kept = KeptOwners(Vec::from_iter(Owned::of(&dir)));
+        let kept = OwnershipGuard(Vec::from_iter(OwnedDir::of(&dir)));
         fs::create_dir_all(dir.join("t-0")).unwrap();
         fs::write(dir.join("t-0/log"), "").unwrap();
         fs::write(&outside, "").unwrap();

@@ -9,15 +9,15 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// Nothing is shown before this time.
-const QUIET: Duration = Duration::from_secs(1);
-const PAUSE: Duration = Duration::from_millis(250);
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Whether the line is on the terminal now. The lock is held while it is printed.
 static DRAWN: Mutex<bool> = Mutex::new(false);
 
 /// The completed and total bytes.
 #[derive(Debug, Default)]
-struct Done {
+struct ByteCounts {
     done: AtomicU64,
     /// 0 if it is unknown.
     all: AtomicU64,
@@ -25,7 +25,7 @@ struct Done {
 
 /// Shows the progress until it is dropped.
 pub struct Progress {
-    done: Arc<Done>,
+    done: Arc<ByteCounts>,
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -33,7 +33,7 @@ pub struct Progress {
 impl Progress {
     /// Begins to show the progress. `what` is a phrase like `Waiting for localhost:9092`.
     pub fn of(what: &str) -> Progress {
-        let done = Arc::new(Done::default());
+        let done = Arc::new(ByteCounts::default());
         if !std::io::stderr().is_terminal() {
             return Progress {
                 done,
@@ -45,9 +45,9 @@ impl Progress {
         let (what, seen) = (what.to_owned(), done.clone());
         let draw = move || {
             let begun = Instant::now();
-            let mut pause = QUIET;
+            let mut pause = INITIAL_DELAY;
             while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(pause) {
-                pause = PAUSE;
+                pause = REDRAW_INTERVAL;
                 show(&line(&what, &seen, begun.elapsed()));
             }
             hide();
@@ -82,7 +82,7 @@ pub fn run<F: Future>(future: F) -> F::Output {
     milena_client::run(future)
 }
 
-fn line(what: &str, done: &Done, since: Duration) -> String {
+fn line(what: &str, done: &ByteCounts, since: Duration) -> String {
     let (at, all) = (
         done.done.load(Ordering::Relaxed),
         done.all.load(Ordering::Relaxed),
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn the_line_shows_the_progress() {
-        let done = Done::default();
+        let done = ByteCounts::default();
         let after = Duration::from_millis(2300);
         assert_eq!(line("Waiting", &done, after), "Waiting for 2 s");
         done.all.store(4 << 20, Ordering::Relaxed);

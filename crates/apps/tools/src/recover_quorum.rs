@@ -12,7 +12,7 @@ use milena_node_dirs::recovery::{
 };
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
-use crate::ownership::KeptOwners;
+use crate::ownership::OwnershipGuard;
 use crate::recovery_bucket::Bucket;
 use crate::output::{self, Stop, out};
 use crate::{running_nodes, settings};
@@ -99,7 +99,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let path = output::config_path(&options)?;
     let properties = settings::load(Path::new(path))?;
     let (config, _) = NodeConfig::from_properties(&properties).map_err(|e| e.to_string())?;
-    let _owners = KeptOwners::of(&config);
+    let _owners = OwnershipGuard::of(&config);
     let modes = ["list-logs", "restore-strays"];
     if let Some(mode) = modes.iter().find(|mode| options.has(mode)) {
         let mut others = modes.iter().chain(&[

@@ -173,7 +173,7 @@ struct ReplicaData {
     batches: Vec<BatchDigest>,
 }
 
-type Read = BTreeMap<TopicPartition, BTreeMap<i32, ReplicaData>>;
+type FetchedReplicas = BTreeMap<TopicPartition, BTreeMap<i32, ReplicaData>>;
 
 /// Fetches from all brokers concurrently. A broker that does not respond has no batches.
 async fn read(
@@ -181,7 +181,7 @@ async fn read(
     replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
     at: &BTreeMap<TopicPartition, i64>,
     limits: &Limits,
-) -> Read {
+) -> FetchedReplicas {
     let brokers: BTreeSet<i32> = replicas.values().flatten().copied().collect();
     let mut pending = Vec::new();
     for broker in brokers {
@@ -201,7 +201,7 @@ async fn read(
             Err(error) => connect::warn(&error),
         }
     }
-    let mut read = Read::new();
+    let mut read = FetchedReplicas::new();
     for (broker, sent) in pending {
         match sent.response().await {
             Ok(response) => take(client, broker, response, &mut read),
@@ -252,7 +252,7 @@ fn request(
     request
 }
 
-fn take(client: &Client, broker: i32, response: FetchResponse, read: &mut Read) {
+fn take(client: &Client, broker: i32, response: FetchResponse, read: &mut FetchedReplicas) {
     for topic in response.responses {
         let name = if topic.topic.is_empty() {
             client.name_of_topic(topic.topic_id).cloned()
@@ -285,7 +285,7 @@ fn take(client: &Client, broker: i32, response: FetchResponse, read: &mut Read) 
 /// largest lag as a phrase. It is an error if replicas have different offsets.
 fn compare(
     replicas: &BTreeMap<TopicPartition, BTreeSet<i32>>,
-    read: &Read,
+    read: &FetchedReplicas,
     at: &mut BTreeMap<TopicPartition, i64>,
 ) -> Result<String, Stop> {
     let mut largest = (-1, String::new());
@@ -301,7 +301,7 @@ fn compare(
             }
             if complaints
                 .iter()
-                .any(|one| matches!(one, Complaint::Offset(..)))
+                .any(|one| matches!(one, Mismatch::Offset(..)))
             {
                 return Err(Stop::Status(1));
             }
@@ -321,18 +321,18 @@ fn compare(
 
 /// A difference between two replicas.
 #[derive(Debug, PartialEq, Eq)]
-enum Complaint {
+enum Mismatch {
     Offset((i32, i64), (i32, i64)),
     Checksum(i64, (i32, u32), (i32, u32)),
 }
 
-impl Complaint {
+impl Mismatch {
     fn text(&self) -> String {
         match self {
-            Complaint::Offset((one, offset), (other, theirs)) => format!(
+            Mismatch::Offset((one, offset), (other, theirs)) => format!(
                 ": replica {one}'s offset {offset} doesn't match replica {other}'s offset {theirs}"
             ),
-            Complaint::Checksum(offset, (one, sum), (other, theirs)) => format!(
+            Mismatch::Checksum(offset, (one, sum), (other, theirs)) => format!(
                 " has unmatched checksum at offset {offset}; replica {one}'s checksum {sum}; replica {other}'s checksum {theirs}"
             ),
         }
@@ -340,7 +340,7 @@ impl Complaint {
 }
 
 /// The offset after the last batch that all replicas have below their high watermark, and the differences up to it.
-fn agree(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Complaint>) {
+fn agree(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Mismatch>) {
     let (mut next, mut complaints) = (None, Vec::new());
     for index in 0.. {
         let at = |(broker, data): (&i32, &ReplicaData)| {
@@ -356,12 +356,12 @@ fn agree(by_replica: &BTreeMap<i32, ReplicaData>) -> (Option<i64>, Vec<Complaint
         for (other, theirs) in others {
             if ours.last_offset != theirs.last_offset {
                 let (one, other) = ((*first, ours.last_offset), (*other, theirs.last_offset));
-                complaints.push(Complaint::Offset(one, other));
+                complaints.push(Mismatch::Offset(one, other));
                 return (next, complaints);
             }
             if ours.checksum != theirs.checksum {
                 let (one, other) = ((*first, ours.checksum), (*other, theirs.checksum));
-                complaints.push(Complaint::Checksum(ours.last_offset, one, other));
+                complaints.push(Mismatch::Checksum(ours.last_offset, one, other));
             }
         }
         next = Some(ours.last_offset + 1);

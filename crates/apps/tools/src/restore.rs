@@ -15,7 +15,7 @@ use milena_metadata::Topic;
 use milena_object_store::Opened;
 
 use crate::options::{CONFIG_SHORT, HELP, Options, Spec, switch, value};
-use crate::ownership::KeptOwners;
+use crate::ownership::OwnershipGuard;
 use crate::output::{self, Stop, out};
 use crate::settings;
 
@@ -151,7 +151,7 @@ fn restore_plan(
     if !target.is_read_only && !config.boolean(READ_ONLY) {
         remote.storage.gate().open_for_command();
     }
-    let _owners = KeptOwners::of(config);
+    let _owners = OwnershipGuard::of(config);
     let restored = restore(&remote.storage, plan, &target, Arc::new(OsDisk), config);
     remote.block_on(restored).map_err(failed)?;
     report(plan, &target, config);

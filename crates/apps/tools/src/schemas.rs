@@ -96,7 +96,7 @@ pub async fn decode(resolver: &mut Resolver, record: &mut ConsumerRecord) -> Res
 }
 
 /// The schema of a key or a value.
-struct Part {
+struct PartSchema {
     id: i32,
     schema: Schema,
     /// The name of a Protobuf message.
@@ -104,7 +104,7 @@ struct Part {
     notation: Notation,
 }
 
-impl Part {
+impl PartSchema {
     fn encode(&self, json: &Bytes) -> Result<Bytes, String> {
         let json = str::from_utf8(json).map_err(|error| error.to_string())?;
         let encode = |notation| {
@@ -126,8 +126,8 @@ impl Part {
 
 /// Converts the JSON in records to the format of their schemas.
 pub struct Encoder {
-    key: Option<Part>,
-    value: Part,
+    key: Option<PartSchema>,
+    value: PartSchema,
 }
 
 impl Encoder {
@@ -149,7 +149,7 @@ impl Encoder {
                 )
             })?;
             let message = get("message");
-            Ok::<_, (u16, String)>(Part {
+            Ok::<_, (u16, String)>(PartSchema {
                 id,
                 schema,
                 message,

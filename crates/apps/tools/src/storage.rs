@@ -182,7 +182,7 @@ fn format_command(parsed: &Parsed) -> Result<i32, String> {
     }
     let config = config(parsed)?;
     let request = request(parsed, &config)?;
-    let _owners = crate::ownership::KeptOwners::of(&config);
+    let _owners = crate::ownership::OwnershipGuard::of(&config);
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let now = Timestamp(milena_client::now_millis());
     let formatted = format(&disk, &request, &mut connect::seed(), now);

@@ -200,14 +200,14 @@ async fn ensure_no_members(client: &mut Client, group: &str, force: bool) -> Res
 }
 
 /// Topics whose offsets are set.
-struct Named {
+struct SelectedTopics {
     input: Vec<Str>,
     between: Vec<Str>,
     all_found: bool,
 }
 
 /// The topics in the flags that exist.
-fn named(options: &Options, there: &BTreeSet<Str>) -> Named {
+fn named(options: &Options, there: &BTreeSet<Str>) -> SelectedTopics {
     let input = list(options, "input-topics");
     let between = list(options, "intermediate-topics");
     if input.is_empty() && between.is_empty() {
@@ -234,7 +234,7 @@ fn named(options: &Options, there: &BTreeSet<Str>) -> Named {
                 .for_each(|name| out(format_args!("Topic: {name}\n")));
         }
     }
-    Named {
+    SelectedTopics {
         input,
         between,
         all_found: no_input.is_empty() && none_between.is_empty(),
@@ -248,7 +248,7 @@ async fn reset(
     strategy: Option<Strategy>,
     there: &BTreeSet<Str>,
 ) -> Result<bool, Stop> {
-    let Named {
+    let SelectedTopics {
         input,
         between,
         all_found,

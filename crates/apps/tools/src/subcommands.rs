@@ -151,11 +151,11 @@ pub(crate) fn status(done: Result<i32, String>) -> i32 {
 
 /// Why a command line is not executed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum ParseError {
     /// The text for `--help`.
     Help(String),
     /// The text for standard error.
-    Wrong(String),
+    Invalid(String),
 }
 
 type Words<'a> = std::slice::Iter<'a, String>;
@@ -171,18 +171,18 @@ impl Tool {
     ) -> i32 {
         match self.parse(args) {
             Ok(parsed) => status(run(&parsed)),
-            Err(Refused::Help(text)) => {
+            Err(ParseError::Help(text)) => {
                 out(text);
                 help_status
             }
-            Err(Refused::Wrong(text)) => {
+            Err(ParseError::Invalid(text)) => {
                 output::err(format_args!("{text}"));
                 1
             }
         }
     }
 
-    pub fn parse(&self, args: &[String]) -> Result<Parsed, Refused> {
+    pub fn parse(&self, args: &[String]) -> Result<Parsed, ParseError> {
         let mut parsed = Parsed::default();
         let mut words = args.iter();
         self.take(None, &mut words, &mut parsed)?;
@@ -215,14 +215,14 @@ impl Tool {
         command: Option<&Command>,
         words: &mut Words,
         parsed: &mut Parsed,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ParseError> {
         while let Some(text) = words.as_slice().first() {
             if command.is_none() && !text.starts_with('-') {
                 break;
             }
             words.next();
             if matches!(&text[..], "-h" | "--help") {
-                return Err(Refused::Help(self.help(command)));
+                return Err(ParseError::Help(self.help(command)));
             }
             let (name, inline) = match text.split_once('=') {
                 Some((name, value)) if text.starts_with("--") => (name, Some(value.to_string())),
@@ -261,7 +261,7 @@ impl Tool {
     }
 
     /// Checks that at most one flag of each group is given.
-    fn check_groups(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), Refused> {
+    fn check_groups(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), ParseError> {
         for args in self.groups(command).values() {
             let given: Vec<&&Arg> = args.iter().filter(|arg| parsed.has(arg.name)).collect();
             if given.len() > 1 {
@@ -273,7 +273,7 @@ impl Tool {
         Ok(())
     }
 
-    fn check_required(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), Refused> {
+    fn check_required(&self, command: Option<&Command>, parsed: &Parsed) -> Result<(), ParseError> {
         let lacking = |arg: &&Arg| {
             let is_required = arg.required && !arg.unless.is_some_and(|other| parsed.has(other));
             arg.group.is_none() && is_required && !parsed.has(arg.name)
@@ -308,7 +308,7 @@ impl Tool {
             let what = format!(
                 "argument {shown}: could not convert '{text}' to {kind} (For input string: \"{text}\")"
             );
-            let (Refused::Help(text) | Refused::Wrong(text)) = self.wrong(command, &what);
+            let (ParseError::Help(text) | ParseError::Invalid(text)) = self.wrong(command, &what);
             text.trim_end().to_owned()
         };
         let value = parsed.value(name);
@@ -323,8 +323,8 @@ impl Tool {
         text[at..].trim_end()
     }
 
-    pub(crate) fn wrong(&self, command: Option<&Command>, what: &str) -> Refused {
-        Refused::Wrong(format!(
+    pub(crate) fn wrong(&self, command: Option<&Command>, what: &str) -> ParseError {
+        ParseError::Invalid(format!(
             "{}{}: error: {what}\n",
             self.usage(command),
             self.name

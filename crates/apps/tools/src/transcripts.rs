@@ -16,7 +16,7 @@ use milena_protocol::{ApiVersionsResponse, DescribeQuorumResponse};
 use milena_testkit::check;
 
 use crate::console_producer::{self, lines::LineReader};
-use crate::consumer_groups::collect::{Group, Listed, Member};
+use crate::consumer_groups::collect::{Group, GroupListing, Member};
 use crate::consumer_groups::{self, tables};
 use crate::options::{Options, Spec};
 use crate::output::Stop;
@@ -53,8 +53,8 @@ fn flags(spec: &Spec, check: fn(&Options) -> Result<(), Stop>, args: &[String]) 
 fn subcommand(tool: &subcommands::Tool, args: &[String]) -> String {
     match tool.parse(args) {
         Ok(parsed) => format!("{parsed:?}"),
-        Err(subcommands::Refused::Help(_)) => "help".to_string(),
-        Err(subcommands::Refused::Wrong(text)) => text,
+        Err(subcommands::ParseError::Help(_)) => "help".to_string(),
+        Err(subcommands::ParseError::Invalid(text)) => text,
     }
 }
 
@@ -119,7 +119,7 @@ fn command_lines() {
             "kafka-cluster" => subcommand(&cluster::TOOL, &args),
             "kafka-storage" => subcommand(&storage::TOOL, &args),
             "kafka-transactions" => match transactions::TOOL.parse(&args) {
-                Ok(parsed) => format!("{:?}", transactions::Work::of(&parsed)),
+                Ok(parsed) => format!("{:?}", transactions::TransactionCommand::of(&parsed)),
                 Err(_) => subcommand(&transactions::TOOL, &args),
             },
             other => panic!("no tool {other}"),
@@ -313,7 +313,7 @@ fn group_tables() {
         let words = words(line);
         let verbose = words.iter().any(|word| word == "verbose");
         if words[0] == "list" {
-            let listed = |id: &str, group_type: &str, state: &str| Listed {
+            let listed = |id: &str, group_type: &str, state: &str| GroupListing {
                 id: id.to_string(),
                 group_type: group_type.to_string(),
                 protocol: "consumer".to_string(),
@@ -479,7 +479,7 @@ fn cluster_tables() {
                 let args: Vec<String> = words[1..].to_vec();
                 let options = groups::SPEC.parse(&args).unwrap();
                 let filter = groups::Filter::of(&options).unwrap();
-                let listed = |id: &str, group_type: &str, protocol: &str| Listed {
+                let listed = |id: &str, group_type: &str, protocol: &str| GroupListing {
                     id: id.to_string(),
                     group_type: group_type.to_string(),
                     protocol: protocol.to_string(),

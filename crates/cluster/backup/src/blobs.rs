@@ -14,7 +14,7 @@ use milena_tiered::storage::{BlobReader, BlobWriter};
 
 use crate::Error;
 use crate::layout::{Layout, list};
-use crate::proof::OwnSignal;
+use crate::proof::ControlObjectProof;
 
 /// The limit for one record or batch.
 const ITEM_BYTES_MAX: usize = 1 << 30;
@@ -217,7 +217,7 @@ impl Heartbeat {
     ) -> Result<(), Error> {
         let key = format!("{}{broker}", layout.heartbeats_dir());
         let text = format!("{} {}\n", self.time.0, self.period.as_millis());
-        OwnSignal::of(layout).write(storage, &key, text).await
+        ControlObjectProof::of(layout).write(storage, &key, text).await
     }
 
     /// The heartbeats of a generation. A damaged one is `None`: it must not prevent a restore, and a running broker

@@ -27,11 +27,11 @@ impl DeletionProof for Superseded<'_> {
 }
 
 /// The object is a heartbeat, a claim or the announcement of this writer's generation. These hold no data.
-pub struct OwnSignal<'a>(&'a Layout);
+pub struct ControlObjectProof<'a>(&'a Layout);
 
-impl<'a> OwnSignal<'a> {
-    pub fn of(layout: &'a Layout) -> OwnSignal<'a> {
-        OwnSignal(layout)
+impl<'a> ControlObjectProof<'a> {
+    pub fn of(layout: &'a Layout) -> ControlObjectProof<'a> {
+        ControlObjectProof(layout)
     }
 
     pub async fn write(
@@ -44,7 +44,7 @@ impl<'a> OwnSignal<'a> {
     }
 }
 
-impl DeletionProof for OwnSignal<'_> {
+impl DeletionProof for ControlObjectProof<'_> {
     fn covers(&self, key: &str) -> bool {
         let layout = self.0;
         let prefixes = [
@@ -57,11 +57,11 @@ impl DeletionProof for OwnSignal<'_> {
 }
 
 /// An operator has named the generation in a command.
-pub struct Commanded<'a>(&'a Layout);
+pub struct OperatorRemoval<'a>(&'a Layout);
 
-impl<'a> Commanded<'a> {
-    pub fn removal_of(layout: &'a Layout) -> Commanded<'a> {
-        Commanded(layout)
+impl<'a> OperatorRemoval<'a> {
+    pub fn removal_of(layout: &'a Layout) -> OperatorRemoval<'a> {
+        OperatorRemoval(layout)
     }
 
     /// The prefixes of all keys of the generation, in the order of their removal.
@@ -73,7 +73,7 @@ impl<'a> Commanded<'a> {
     }
 }
 
-impl DeletionProof for Commanded<'_> {
+impl DeletionProof for OperatorRemoval<'_> {
     fn covers(&self, key: &str) -> bool {
         self.prefixes().iter().any(|prefix| key.starts_with(prefix))
     }

@@ -119,11 +119,11 @@ fn pairs_with(
     band: Band,
     worst: BrokerIndex,
 ) -> Vec<(BrokerIndex, BrokerIndex)> {
-    const PARTNERS_OF_A_RACK: usize = 3;
+    const PARTNERS_PER_RACK: usize = 3;
     let own = placement.brokers[worst].bytes;
     let is_heavy = band.surplus(own) > 0;
     let mut partners = Vec::new();
-    for _ in 0..PARTNERS_OF_A_RACK {
+    for _ in 0..PARTNERS_PER_RACK {
         let next = placement.lowest_of_each_rack(|broker| {
             let other = placement.brokers[broker].bytes;
             let gap = if is_heavy {

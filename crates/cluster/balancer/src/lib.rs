@@ -58,7 +58,7 @@ pub struct Plan {
     /// Partitions that the request must move but that are being reassigned. Plan again when that has finished.
     pub deferred: Vec<(String, i32)>,
     /// Partitions that the request must move but cannot, with the reason.
-    pub skipped: BTreeMap<(String, i32), Impossible>,
+    pub skipped: BTreeMap<(String, i32), PlanError>,
 }
 
 impl Plan {
@@ -110,7 +110,7 @@ pub struct Load {
 
 /// Why a request cannot be carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Impossible {
+pub enum PlanError {
     #[error("broker {0} is not part of the cluster")]
     UnknownBroker(BrokerId),
     #[error("topic {0} does not exist")]
@@ -138,7 +138,7 @@ pub enum Impossible {
 }
 
 /// Plans the moves for a request. The same input always gives the same plan.
-pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Impossible> {
+pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, PlanError> {
     let mut placement = Placement::new(cluster, request)?;
     let before = placement.loads();
     let unmoved = required::apply_request(&mut placement, cluster, request)?;

@@ -7,7 +7,7 @@ use milena_base::BrokerId;
 
 use crate::dir_choice::PlacedDirs;
 use crate::replica_set::{PartitionIndex, Replica, ReplicaSet, TopicIndex};
-use crate::{BrokerState, Cluster, Impossible, Load, Move, Request};
+use crate::{BrokerState, Cluster, PlanError, Load, Move, Request};
 
 /// A broker's position in [`Cluster::brokers`].
 pub(crate) type BrokerIndex = usize;
@@ -72,7 +72,7 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    pub fn new(cluster: &Cluster, request: &Request) -> Result<Placement, Impossible> {
+    pub fn new(cluster: &Cluster, request: &Request) -> Result<Placement, PlanError> {
         let indexes: BTreeMap<BrokerId, BrokerIndex> = cluster
             .brokers
             .iter()
@@ -80,7 +80,7 @@ impl Placement {
             .zip(0..)
             .collect();
         if let Some(unknown) = request.drain.iter().find(|id| !indexes.contains_key(id)) {
-            return Err(Impossible::UnknownBroker(*unknown));
+            return Err(PlanError::UnknownBroker(*unknown));
         }
         let mut placement = Placement::default();
         placement.load_brokers(cluster, request);
@@ -118,7 +118,7 @@ impl Placement {
         topic: &crate::Topic,
         indexes: &BTreeMap<BrokerId, BrokerIndex>,
         request: &Request,
-    ) -> Result<(), Impossible> {
+    ) -> Result<(), PlanError> {
         let first = self.partitions.len() as PartitionIndex;
         let mut counts = BTreeMap::new();
         for partition in &topic.partitions {
@@ -126,7 +126,7 @@ impl Placement {
                 indexes
                     .get(id)
                     .copied()
-                    .ok_or(Impossible::UnknownBroker(*id))
+                    .ok_or(PlanError::UnknownBroker(*id))
             };
             let replicas = partition
                 .replicas

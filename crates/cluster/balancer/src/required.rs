@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use crate::placement::{BrokerIndex, Placement};
 use crate::replica_set::{PartitionIndex, TopicIndex};
-use crate::{BrokerState, Cluster, Impossible, Partition, Request, Topic};
+use crate::{BrokerState, Cluster, PlanError, Partition, Request, Topic};
 
 /// The partitions that the request must move and the plan does not.
 #[derive(Debug, Default)]
 pub(crate) struct Unmoved {
     pub deferred: Vec<(String, i32)>,
-    pub skipped: BTreeMap<(String, i32), Impossible>,
+    pub skipped: BTreeMap<(String, i32), PlanError>,
 }
 
 /// Drains brokers and changes replication factors.
@@ -19,7 +19,7 @@ pub(crate) fn apply_request(
     placement: &mut Placement,
     cluster: &Cluster,
     request: &Request,
-) -> Result<Unmoved, Impossible> {
+) -> Result<Unmoved, PlanError> {
     check_factors(cluster, request)?;
     let mut work = Vec::new();
     let mut unmoved = Unmoved::default();
@@ -56,13 +56,13 @@ pub(crate) fn apply_request(
     Ok(unmoved)
 }
 
-fn check_factors(cluster: &Cluster, request: &Request) -> Result<(), Impossible> {
+fn check_factors(cluster: &Cluster, request: &Request) -> Result<(), PlanError> {
     for (name, &factor) in &request.replication_factors {
         let topic = cluster.topics.iter().find(|topic| topic.name == *name);
-        let topic = topic.ok_or_else(|| Impossible::UnknownTopic(name.clone()))?;
+        let topic = topic.ok_or_else(|| PlanError::UnknownTopic(name.clone()))?;
         let minimum = topic.min_insync_replicas.max(1);
         if factor < minimum {
-            return Err(Impossible::BelowMinInsyncReplicas {
+            return Err(PlanError::BelowMinInsyncReplicas {
                 topic: name.clone(),
                 factor,
                 minimum,
@@ -79,9 +79,9 @@ fn reassign(
     partition: &Partition,
     index: PartitionIndex,
     factor: usize,
-) -> Result<(), Impossible> {
+) -> Result<(), PlanError> {
     if partition.leader.is_none() {
-        return Err(Impossible::NoLeader {
+        return Err(PlanError::NoLeader {
             topic: topic.name.clone(),
             partition: partition.index,
         });
@@ -109,13 +109,13 @@ fn reassign(
                     .count();
             let topic = topic.name.clone();
             return Err(if available < factor {
-                Impossible::TooFewBrokers {
+                PlanError::TooFewBrokers {
                     topic,
                     needed: factor,
                     available,
                 }
             } else {
-                Impossible::NoCapacity {
+                PlanError::NoCapacity {
                     topic,
                     partition: partition.index,
                     bytes: partition.bytes,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
-use milena_config::alter::{self, AlterOp, ConfigChanges, Refused, ResourceType};
+use milena_config::alter::{self, AlterOp, ConfigChanges, AlterError, ResourceType};
 use milena_metadata::ConfigResource;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::create_topics_response::CreatableTopicConfigs;
@@ -30,11 +30,11 @@ const STORE_GUARDS: [&str; 4] = [
 ];
 
 /// A resource of a request: its type and its name.
-type Named = (i8, Str);
-type Results = Vec<(Named, Result<(), Refusal>)>;
+type ResourceKey = (i8, Str);
+type Results = Vec<(ResourceKey, Result<(), Refusal>)>;
 
-impl From<Refused> for Refusal {
-    fn from(refused: Refused) -> Refusal {
+impl From<AlterError> for Refusal {
+    fn from(refused: AlterError) -> Refusal {
         Refusal::new(refused.code, refused.message)
     }
 }
@@ -139,13 +139,13 @@ impl Controller {
     /// Alters each resource independently; `changes` returns its new values. A duplicate resource gets one error.
     fn alter_each<T>(
         &self,
-        requested: Vec<(Named, T)>,
+        requested: Vec<(ResourceKey, T)>,
         changes: impl Fn(ResourceType, &alter::ConfigValues, T) -> Result<ConfigChanges, Refusal>,
         ctx: &RequestContext,
     ) -> (Results, RecordList) {
         let mut seen = BTreeSet::new();
         let again = requested.iter().map(|(named, _)| named);
-        let duplicates: BTreeSet<Named> = again.filter(|n| !seen.insert(*n)).cloned().collect();
+        let duplicates: BTreeSet<ResourceKey> = again.filter(|n| !seen.insert(*n)).cloned().collect();
         let twice = || {
             Err(Refusal::new(
                 ErrorCode::InvalidRequest,

@@ -6,7 +6,7 @@ use milena_protocol::elect_leaders_response::{PartitionResult, ReplicaElectionRe
 use milena_protocol::{ElectLeadersRequest, ElectLeadersResponse, PartitionChangeRecord};
 
 use crate::decision::{Decision, RecordList};
-use crate::partition_change::{Circumstances, ElectionKind, PartitionChangeBuilder};
+use crate::partition_change::{ChangeEnv, ElectionKind, PartitionChangeBuilder};
 use crate::refusal::fields;
 use crate::{Controller, Refusal};
 
@@ -47,7 +47,7 @@ impl Controller {
             |replica: i32| is_live(replica) && self.state.has_online_replica(partition, replica);
         let topic = self.state.topic(key.topic_id)?;
         let image = &self.state.image;
-        let given = Circumstances {
+        let given = ChangeEnv {
             can_lead: &can_lead,
             default_directory: &|broker| self.state.default_directory(broker),
             version: image.metadata_version(),

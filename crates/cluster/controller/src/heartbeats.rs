@@ -60,7 +60,7 @@ pub(crate) struct Heartbeats {
 }
 
 /// A broker is considered silent after the session timeout divided by this number.
-const SILENT_PART: u32 = 3;
+const SILENCE_DIVISOR: u32 = 3;
 
 impl Heartbeats {
     pub fn new(session_timeout: Duration, image: &Image, now: Instant) -> Heartbeats {
@@ -91,7 +91,7 @@ impl Heartbeats {
     }
 
     fn is_silent(&self, contact: Instant, now: Instant) -> bool {
-        now > contact + self.session_timeout / SILENT_PART
+        now > contact + self.session_timeout / SILENCE_DIVISOR
     }
 
     /// The last heartbeat of each session.

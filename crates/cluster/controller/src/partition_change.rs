@@ -40,7 +40,7 @@ pub(crate) enum ElectionKind {
 }
 
 /// The cluster state that a partition change depends on.
-pub(crate) struct Circumstances<'a> {
+pub(crate) struct ChangeEnv<'a> {
     /// Whether the broker is active (or will be), and the replica's log directory is online.
     pub can_lead: &'a dyn Fn(i32) -> bool,
     pub default_directory: &'a dyn Fn(i32) -> Uuid,
@@ -58,7 +58,7 @@ pub(crate) struct PartitionChangeBuilder<'a> {
     partition: &'a Partition,
     topic_id: Uuid,
     partition_id: i32,
-    given: Circumstances<'a>,
+    given: ChangeEnv<'a>,
     pub election: ElectionKind,
     pub isr: Vec<i32>,
     pub replicas: Vec<i32>,
@@ -84,7 +84,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         partition: &'a Partition,
         topic_id: Uuid,
         partition_id: i32,
-        given: Circumstances<'a>,
+        given: ChangeEnv<'a>,
     ) -> PartitionChangeBuilder<'a> {
         let replicas = partition.replicas.iter().copied();
         PartitionChangeBuilder {
@@ -331,7 +331,7 @@ mod tests {
     ) -> Option<Partition> {
         let can_lead = |r| live.contains(&r);
         let default_directory = |_| TOPIC;
-        let given = Circumstances {
+        let given = ChangeEnv {
             can_lead: &can_lead,
             default_directory: &default_directory,
             version: MetadataVersion::LATEST_PRODUCTION,

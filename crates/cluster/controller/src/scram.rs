@@ -22,7 +22,7 @@ use crate::{Controller, Refusal};
 enum UserChange<'a> {
     Delete(&'a ScramCredentialDeletion),
     Upsert(&'a ScramCredentialUpsertion),
-    Refused(Refusal),
+    Rejected(Refusal),
 }
 
 fn known(user: &str, mechanism: i8) -> Result<ScramMechanism, Refusal> {
@@ -54,7 +54,7 @@ impl Controller {
         let mut results = Vec::with_capacity(changes.len());
         for (user, change) in changes {
             let result = match change {
-                UserChange::Refused(refusal) => Err(refusal),
+                UserChange::Rejected(refusal) => Err(refusal),
                 UserChange::Delete(deletion) => {
                     let record = RemoveUserScramCredentialRecord {
                         name: deletion.name.clone(),
@@ -80,11 +80,11 @@ impl Controller {
     fn checked<'a>(&self, check: Result<(), Refusal>, change: UserChange<'a>) -> UserChange<'a> {
         if !self.state.image.metadata_version().supports_scram() {
             let text = "The current metadata.version does not support SCRAM";
-            return UserChange::Refused(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            return UserChange::Rejected(Refusal::new(ErrorCode::UnsupportedVersion, text));
         }
         match check {
             Ok(()) => change,
-            Err(refusal) => UserChange::Refused(refusal),
+            Err(refusal) => UserChange::Rejected(refusal),
         }
     }
 
@@ -114,10 +114,10 @@ fn check_upsertion(upsertion: &ScramCredentialUpsertion) -> Result<(), Refusal> 
 fn add<'a>(changes: &mut BTreeMap<&'a Str, UserChange<'a>>, user: &'a Str, change: UserChange<'a>) {
     match changes.get_mut(user) {
         None => drop(changes.insert(user, change)),
-        Some(UserChange::Refused(_)) => {}
+        Some(UserChange::Rejected(_)) => {}
         Some(earlier) => {
             let text = "A user credential cannot be altered twice in the same request";
-            *earlier = UserChange::Refused(Refusal::new(ErrorCode::DuplicateResource, text));
+            *earlier = UserChange::Rejected(Refusal::new(ErrorCode::DuplicateResource, text));
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::Controller;
 use crate::decision::{Decision, RecordList};
 
 /// The delay before a task with remaining work runs again.
-const AGAIN: Duration = Duration::from_millis(10);
+const RERUN_DELAY: Duration = Duration::from_millis(10);
 const ELR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl Controller {
             let (task, interval, _) = self.timers.0[due];
             let (records, more) = self.run(task, now, wall);
             let wait = match task {
-                _ if more => AGAIN,
+                _ if more => RERUN_DELAY,
                 Task::FenceStaleBroker => self.heartbeats.until_next_end(now),
                 Task::CompareLogs => self.comparing.next_check.since(now),
                 _ => interval,

@@ -43,7 +43,7 @@ pub use message::{
 };
 pub use quorum_state::{QUORUM_STATE_FILE, QuorumState, QuorumStateError};
 pub use raft::{
-    AppendedRecords, NotAppended, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, Raft, SnapshotRefused,
+    AppendedRecords, AppendError, RECOVERY_EPOCH_STEP, RECOVERY_OFFSET_STEP, Raft, SnapshotError,
 };
 pub use snapshot::{Retention, SnapshotBuilder, SnapshotPolicy, last_contained_log_timestamp};
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};

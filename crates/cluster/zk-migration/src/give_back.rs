@@ -11,7 +11,7 @@ use milena_node_dirs::metadata_log::{BOOTSTRAP_FILE, metadata_partition_dir};
 use milena_raft::Fault;
 
 /// The files that ZooKeeper-mode brokers do not support, besides the metadata log.
-const NEWER: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META];
+const KRAFT_FILES: [&str; 3] = [BOOTSTRAP_FILE, "zookeeper.properties", OLD_META];
 
 /// Restores each directory's old `meta.properties`; a directory that was added later gets a copy. Then deletes the
 /// metadata log, which an old broker would mistake for a topic. It is safe to repeat after an interruption.
@@ -36,7 +36,7 @@ pub fn give_back(disk: &dyn Disk, ensemble: &Ensemble, metadata_dir: &Path) -> R
             disk.remove_dir_all(&metadata)?;
         }
         let mut dirs = ensemble.formatted.iter();
-        dirs.try_for_each(|(dir, _)| remove_files(disk, dir, &NEWER))
+        dirs.try_for_each(|(dir, _)| remove_files(disk, dir, &KRAFT_FILES))
     };
     undo().map_err(|error| Fault::io(metadata_dir.display().to_string(), error))
 }

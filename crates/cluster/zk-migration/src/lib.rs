@@ -2,7 +2,7 @@
 //! such a cluster back to its old brokers. It has no socket and no clock: it reaches ZooKeeper through
 //! `milena_zookeeper::Tree`. The crate `broker` does not depend on it.
 //!
-//! Start at [`ZooKeeperStart`] for the properties file, [`NodeStorage`] for how a node enters its cluster, [`Register`] for a
+//! Start at [`ZooKeeperStart`] for the properties file, [`NodeStorage`] for how a node enters its cluster, [`Registration`] for a
 //! running node, and [`OldCluster`] for what the tools need.
 //!
 //! # Adapters
@@ -34,8 +34,8 @@ mod properties;
 pub use convert::{MigratedMetadata, OmittedData, Options, unfinished};
 pub use give_back::give_back;
 pub use membership::{
-    Addresses, Member, MembershipError, NextSync, NodeStorage, OwnListener, Register, RunningNode,
+    Addresses, Member, MembershipError, NextSync, NodeStorage, NodeListener, Registration, RunningNode,
     cluster_id, format_by_hand, look, note_returned, running, write_final_metadata,
 };
 pub use old_cluster::{FindOldCluster, MigrationPreview, OldCluster};
-pub use properties::{ADD_SCRAM, Place, ZooKeeperStart, listeners_of_old_keys};
+pub use properties::{ADD_SCRAM, NodeSettings, ZooKeeperStart, listeners_of_old_keys};

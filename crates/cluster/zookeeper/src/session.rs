@@ -8,7 +8,7 @@
 //!
 //! - Every request completes exactly once. Requests in flight when a connection closes fail with
 //!   [`Code::ConnectionLoss`], and their outcome is unknown.
-//! - Watches are not restored on a new connection. After [`Action::Began`] and [`Action::Resumed`], the owner must
+//! - Watches are not restored on a new connection. After [`Action::Started`] and [`Action::Resumed`], the owner must
 //!   reread the znodes that it watches.
 
 use std::collections::VecDeque;
@@ -27,14 +27,14 @@ const PASSWORD_BYTES: usize = 16;
 const NOTIFICATION_XID: i32 = -1;
 const PING_XID: i32 = -2;
 /// The backoff after all servers have been tried.
-const PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(500);
 /// The initial timeout for the server's greeting. A starting ZooKeeper accepts connections that it never serves, so
 /// the first retry must come early. The timeout doubles with each retry, so that a slow server is still reached.
-const GREETING_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const HANDSHAKE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// After each server has closed the connection this many times without a handshake, the servers are assumed to have
 /// lost their data.
-const TURNED_AWAY_MAX: usize = 2;
+const REJECTIONS_MAX: usize = 2;
 
 /// An action that the owner must perform.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,37 +45,37 @@ pub enum Action {
     /// Close the connection, for this reason.
     Close(String),
     /// A SASL challenge from the server on this host, or `None` at the start. Respond with [`Session::prove`].
-    Prove(String, Option<Vec<u8>>),
+    Authenticate(String, Option<Vec<u8>>),
     /// The response to the request with this tag.
     Response(u64, Result<Response, Code>),
     Changed(Change),
     /// A new session has started. The ephemeral znodes of the previous one are or will be deleted.
-    Began,
+    Started,
     /// The session has resumed on a new connection.
     Resumed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Apart {
+    Disconnected {
         until: Instant,
     },
     Connecting {
         since: Instant,
     },
-    Greeting {
+    Handshaking {
         since: Instant,
     },
     /// The handshake is complete, and authentication is in progress.
-    Proving {
+    Authenticating {
         since: Instant,
     },
     Open,
-    Over,
+    Closed,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct InFlight {
     xid: i32,
     tag: u64,
     operation: i32,
@@ -98,7 +98,7 @@ pub struct Session {
     state: State,
     input: Vec<u8>,
     waiting: VecDeque<(u64, Request)>,
-    sent: VecDeque<Sent>,
+    sent: VecDeque<InFlight>,
     next_xid: i32,
     last_sent: Instant,
     last_received: Instant,
@@ -120,8 +120,8 @@ impl Session {
             password: vec![0; PASSWORD_BYTES],
             last_zxid: 0,
             turned_away: 0,
-            greeting_timeout: GREETING_TIMEOUT_MIN,
-            state: State::Apart {
+            greeting_timeout: HANDSHAKE_TIMEOUT_MIN,
+            state: State::Disconnected {
                 until: Instant::ZERO,
             },
             input: Vec::new(),
@@ -185,7 +185,7 @@ impl Session {
             message.int(0).int(CLOSE);
             self.out.push_back(Action::Write(message.frame()));
         }
-        self.state = State::Over;
+        self.state = State::Closed;
     }
 
     fn send(&mut self, tag: u64, request: &Request, now: Instant) {
@@ -195,7 +195,7 @@ impl Session {
         message.int(xid).int(operation);
         request.write(&self.address.chroot, self.owns, &mut message);
         self.out.push_back(Action::Write(message.frame()));
-        self.sent.push_back(Sent {
+        self.sent.push_back(InFlight {
             xid,
             tag,
             operation,
@@ -208,7 +208,7 @@ impl Session {
             return;
         }
         self.input.clear();
-        self.state = State::Greeting { since: now };
+        self.state = State::Handshaking { since: now };
         let mut message = Writer::new();
         message.int(0).long(self.last_zxid);
         message.int(self.timeout.as_millis().min(i32::MAX as u128) as i32);
@@ -218,19 +218,19 @@ impl Session {
 
     /// Reports that the connection was refused or closed.
     pub fn ended(&mut self, now: Instant) {
-        if self.state == State::Over {
+        if self.state == State::Closed {
             return;
         }
-        self.turned_away += usize::from(matches!(self.state, State::Greeting { .. }));
-        if self.turned_away >= TURNED_AWAY_MAX * self.address.servers.len() {
+        self.turned_away += usize::from(matches!(self.state, State::Handshaking { .. }));
+        if self.turned_away >= REJECTIONS_MAX * self.address.servers.len() {
             // A server rejects clients that have seen a later zxid, so a server with an empty volume would reject this
             // one forever.
             self.last_zxid = 0;
         }
         self.server_index = self.server_index.wrapping_add(1);
         let all_tried = self.server_index.is_multiple_of(self.address.servers.len());
-        let pause = if all_tried { PAUSE } else { Duration::ZERO };
-        self.state = State::Apart { until: now + pause };
+        let pause = if all_tried { RECONNECT_BACKOFF } else { Duration::ZERO };
+        self.state = State::Disconnected { until: now + pause };
         for sent in std::mem::take(&mut self.sent) {
             let lost = Action::Response(sent.tag, Err(Code::ConnectionLoss));
             self.out.push_back(lost);
@@ -247,7 +247,7 @@ impl Session {
         self.input.extend_from_slice(bytes);
         while matches!(
             self.state,
-            State::Greeting { .. } | State::Proving { .. } | State::Open
+            State::Handshaking { .. } | State::Authenticating { .. } | State::Open
         ) {
             let frame = match next_frame(&mut self.input, FRAME_BYTES_MAX) {
                 Ok(Some(frame)) => frame,
@@ -257,7 +257,7 @@ impl Session {
             self.last_received = now;
             let read = match self.state {
                 State::Open => self.on_frame(&frame),
-                State::Proving { .. } => self.be_challenged(&frame),
+                State::Authenticating { .. } => self.be_challenged(&frame),
                 _ => self.be_greeted(&frame, now),
             };
             if let Err(reason) = read {
@@ -272,7 +272,7 @@ impl Session {
         let (timeout, id) = (from.int()?, from.long()?);
         let password = from.buffer()?.unwrap_or_default();
         self.turned_away = 0;
-        self.greeting_timeout = GREETING_TIMEOUT_MIN;
+        self.greeting_timeout = HANDSHAKE_TIMEOUT_MIN;
         let Some(timeout) = u64::try_from(timeout).ok().filter(|ms| *ms > 0 && id != 0) else {
             // The session has expired. The next handshake requests a new one from the same server.
             (self.id, self.password) = (0, vec![0; PASSWORD_BYTES]);
@@ -282,14 +282,14 @@ impl Session {
             }
             self.out
                 .push_back(Action::Close("the session has expired".to_owned()));
-            self.state = State::Apart { until: now };
+            self.state = State::Disconnected { until: now };
             return Ok(());
         };
         self.resumes = id == self.id;
         (self.id, self.password) = (id, password);
         self.timeout = Duration::from_millis(timeout);
         if self.logs_in {
-            self.state = State::Proving { since: now };
+            self.state = State::Authenticating { since: now };
             self.out.push_back(self.authenticate_action(None));
             return Ok(());
         }
@@ -300,12 +300,12 @@ impl Session {
     fn authenticate_action(&self, challenge: Option<Vec<u8>>) -> Action {
         let servers = &self.address.servers;
         let host = servers[self.server_index % servers.len()].0.clone();
-        Action::Prove(host, challenge)
+        Action::Authenticate(host, challenge)
     }
 
     /// Sends the next SASL message. `None` means that both sides are authenticated.
     pub fn prove(&mut self, message: Option<&[u8]>, now: Instant) {
-        if !matches!(self.state, State::Proving { .. }) {
+        if !matches!(self.state, State::Authenticating { .. }) {
             return;
         }
         let Some(message) = message else {
@@ -334,7 +334,7 @@ impl Session {
         self.out.push_back(if self.resumes {
             Action::Resumed
         } else {
-            Action::Began
+            Action::Started
         });
         self.state = State::Open;
         self.last_sent = now;
@@ -382,19 +382,19 @@ impl Session {
             return None;
         }
         match self.state {
-            State::Apart { .. } => {
+            State::Disconnected { .. } => {
                 let servers = &self.address.servers;
                 let (host, port) = servers[self.server_index % servers.len()].clone();
                 self.state = State::Connecting { since: now };
                 return Some(Action::Connect(host, port));
             }
-            State::Greeting { since } => {
+            State::Handshaking { since } => {
                 self.greeting_timeout = self.timeout.min(2 * self.greeting_timeout);
                 // A timeout is no sign of lost data, so it must not count in `turned_away`.
                 self.state = State::Connecting { since };
                 self.give_up("the server did not respond in time", now);
             }
-            State::Connecting { .. } | State::Proving { .. } => {
+            State::Connecting { .. } | State::Authenticating { .. } => {
                 self.give_up("the server did not respond in time", now);
             }
             State::Open if now >= self.silent_at() => {
@@ -406,7 +406,7 @@ impl Session {
                 self.last_sent = now;
                 return Some(Action::Write(message.frame()));
             }
-            State::Over => {}
+            State::Closed => {}
         }
         self.out.pop_front()
     }
@@ -423,11 +423,11 @@ impl Session {
         }
         let each = self.timeout / self.address.servers.len() as u32;
         match self.state {
-            State::Apart { until } => until,
-            State::Connecting { since } | State::Proving { since } => since + each,
-            State::Greeting { since } => since + each.min(self.greeting_timeout),
+            State::Disconnected { until } => until,
+            State::Connecting { since } | State::Authenticating { since } => since + each,
+            State::Handshaking { since } => since + each.min(self.greeting_timeout),
             State::Open => self.silent_at().min(self.last_sent + self.timeout / 3),
-            State::Over => Instant::NEVER,
+            State::Closed => Instant::NEVER,
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::timers::Timers;
 
 /// The [`ShardContext`] and the [`Write`] of a shard.
 pub type ShardContextOf<'a, S> = ShardContext<'a, <S as Shard>::Timer, <S as Shard>::Task>;
-pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::After>;
+pub type WriteOf<S> = Write<<S as Shard>::Record, <S as Shard>::FollowUp>;
 
 /// A result with its ticket number.
 pub(crate) type PendingResponse = (u64, Box<dyn Any + Send>);
@@ -77,7 +77,7 @@ impl<T: Ord + Clone, K> ShardContext<'_, T, K> {
     }
 }
 
-/// The records that a decision appends, and what happens afterwards. `R` is a record, `A` is [`Shard::After`].
+/// The records that a decision appends, and what happens afterwards. `R` is a record, `A` is [`Shard::FollowUp`].
 #[derive(Debug)]
 pub struct Write<R, A> {
     pub(crate) records: Vec<R>,

@@ -13,13 +13,13 @@ use crate::runtime::Runtime;
 use crate::shard::{Marker, Shard};
 use crate::context::Output;
 
-type Finish = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
+type Convert = Box<dyn FnOnce(Outcome) -> Box<dyn Response> + Send>;
 type Compose = Box<dyn FnOnce(Vec<Outcome>) -> Box<dyn Response> + Send>;
 
 /// The destination of a shard's result.
 enum ResponseRoute<To> {
-    /// The result becomes the response, after conversion by `Finish`.
-    Whole(To, Finish),
+    /// The result becomes the response, after conversion by `Convert`.
+    Single(To, Convert),
     /// The result is one part of a combined response, identified by the response's number and the part's index.
     Part(u64, usize),
     Marker(To),
@@ -130,7 +130,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         Q::Output: Response,
     {
         let finish = |outcome| settled::<S, Q>(outcome) as Box<dyn Response>;
-        let route = ResponseRoute::Whole(to, Box::new(finish));
+        let route = ResponseRoute::Single(to, Box::new(finish));
         self.route(Some(route), shard, operation, now);
     }
 
@@ -144,7 +144,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
         now: Now,
     ) {
         let finish = |outcome| Box::new(convert(*settled::<S, Q>(outcome))) as Box<dyn Response>;
-        let route = ResponseRoute::Whole(to, Box::new(finish));
+        let route = ResponseRoute::Single(to, Box::new(finish));
         self.route(Some(route), shard, operation, now);
     }
 
@@ -351,7 +351,7 @@ impl<S: Shard, To> Dispatcher<S, To> {
 
     fn complete(&mut self, ticket: u64, outcome: Outcome) -> Option<Effect<S::Task, To>> {
         let (to, response) = match self.pending.remove(&ticket)? {
-            ResponseRoute::Whole(to, finish) => (to, finish(outcome)),
+            ResponseRoute::Single(to, finish) => (to, finish(outcome)),
             ResponseRoute::Part(number, place) => {
                 let gather = self.gathers.get_mut(&number)?;
                 gather.parts[place] = Some(outcome);

@@ -134,10 +134,10 @@ macro_rules! any_request {
         })*
 
         impl $requests {
-            pub fn dispatch<To>(
+            pub fn dispatch<Destination>(
                 self,
-                dispatcher: &mut $crate::Dispatcher<$shard, To>,
-                to: To,
+                dispatcher: &mut $crate::Dispatcher<$shard, Destination>,
+                to: Destination,
                 context: $crate::RequestContext,
                 now: milena_base::Now,
             ) {

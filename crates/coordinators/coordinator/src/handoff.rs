@@ -9,7 +9,7 @@ use milena_base::ErrorCode;
 use crate::event::Batch;
 use crate::operation::{Outcome, ShardOperation};
 use crate::shard::Shard;
-use crate::slot::{Context, Slot};
+use crate::slot::{RuntimeContext, Slot};
 
 /// A message from one front to another. See [`crate::Dispatcher::poll_handoff`].
 pub struct Handoff<S: Shard> {
@@ -48,7 +48,7 @@ pub(crate) trait AnyOperation<S: Shard>: Send {
         self: Box<Self>,
         slot: &mut Slot<S>,
         ticket: u64,
-        context: &mut Context<'_, S::Task>,
+        context: &mut RuntimeContext<'_, S::Task>,
     ) -> Option<Batch>;
 
     fn refusal(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
@@ -59,7 +59,7 @@ impl<S: Shard, Q: ShardOperation<S>> AnyOperation<S> for Q {
         self: Box<Self>,
         slot: &mut Slot<S>,
         ticket: u64,
-        context: &mut Context<'_, S::Task>,
+        context: &mut RuntimeContext<'_, S::Task>,
     ) -> Option<Batch> {
         slot.submit(ticket, *self, context)
     }

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use milena_base::Offset;
 use milena_records::{
-    Batch, Compression, ControlType, Field, Limits, Outline, Piece, RecordError, Scan, batches,
+    Batch, Compression, ControlType, Field, Limits, RecordOutline, Piece, RecordError, Scan, batches,
 };
 
 use crate::{KeyValue, LoadedRecord, Payload};
@@ -59,7 +59,7 @@ fn records<'a>(
     let (mut second, mut lag) = (None, 0);
     Box::new(std::iter::from_fn(move || {
         let mut read = next_prefix(&mut scan, PREFIX_BYTES)?;
-        let is_incomplete = |(outline, prefix): &(Outline, KeyValue)| {
+        let is_incomplete = |(outline, prefix): &(RecordOutline, KeyValue)| {
             outline.key_bytes.max(outline.value_bytes) > PREFIX_BYTES as i32 && is_truncated(prefix)
         };
         if read.as_ref().is_ok_and(is_incomplete) {
@@ -77,7 +77,7 @@ fn records<'a>(
 fn next_prefix(
     scan: &mut Scan<'_>,
     bytes_max: usize,
-) -> Option<Result<(Outline, KeyValue), RecordError>> {
+) -> Option<Result<(RecordOutline, KeyValue), RecordError>> {
     let (mut key, mut value) = (Vec::new(), Vec::new());
     let outline = scan.next_with(|piece| {
         let (Piece::Length(field, _) | Piece::Bytes(field, _)) = piece;

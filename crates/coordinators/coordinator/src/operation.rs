@@ -165,7 +165,7 @@ pub(crate) fn settled<S: Shard, Q: ShardOperation<S>>((response, result): Outcom
 }
 
 /// A type-erased operation that waits for the append in progress.
-pub(crate) trait Waiting<S: Shard>: Send {
+pub(crate) trait QueuedOperation<S: Shard>: Send {
     fn decide_now(
         self: Box<Self>,
         shard: &mut S,
@@ -176,7 +176,7 @@ pub(crate) trait Waiting<S: Shard>: Send {
     fn refuse(self: Box<Self>, error: ErrorCode) -> Box<dyn Any + Send>;
 }
 
-impl<S: Shard, Q: ShardOperation<S>> Waiting<S> for Q {
+impl<S: Shard, Q: ShardOperation<S>> QueuedOperation<S> for Q {
     fn decide_now(
         self: Box<Self>,
         shard: &mut S,

@@ -38,7 +38,7 @@ mod tests {
     /// Expected values are `Utils.abs(id.hashCode()) % 50` of a JVM.
     #[test]
     fn groups_map_to_the_same_partitions_as_in_kafka() {
-        for (group, partition) in PLACES {
+        for (group, partition) in EXPECTED_PARTITIONS {
             assert_eq!(partition_for(group, 50), *partition, "{group:?}");
         }
     }
@@ -58,7 +58,7 @@ mod tests {
         }
     }
 
-    const PLACES: &[(&str, i32)] = &[
+    const EXPECTED_PARTITIONS: &[(&str, i32)] = &[
         ("", 0),
         ("g", 3),
         ("group", 47),

@@ -7,7 +7,7 @@ use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng};
 
 use crate::event::{Batch, Event, LoadedRecord, LogEnd};
 use crate::shard::Shard;
-use crate::slot::{Context, Slot};
+use crate::slot::{RuntimeContext, Slot};
 use crate::context::Output;
 
 /// Options of the runtime.
@@ -191,7 +191,7 @@ impl<S: Shard> Runtime<S> {
         };
         self.deadlines.remove(&(partition.deadline, shard));
         if let Stage::Active(slot) | Stage::Loading(slot) = partition.stage {
-            slot.unload(&mut Context {
+            slot.unload(&mut RuntimeContext {
                 now,
                 prng: &mut self.prng,
                 epoch: partition.epoch,
@@ -255,7 +255,7 @@ impl<S: Shard> Runtime<S> {
         shard: i32,
         now: Now,
         outputs: &mut Vec<Output<S::Task>>,
-        work: impl FnOnce(&mut Slot<S>, &mut Context<'_, S::Task>) -> Option<Batch>,
+        work: impl FnOnce(&mut Slot<S>, &mut RuntimeContext<'_, S::Task>) -> Option<Batch>,
     ) {
         let Some(partition) = self.shards.get_mut(&shard) else {
             return;
@@ -265,7 +265,7 @@ impl<S: Shard> Runtime<S> {
         };
         let batch = work(
             slot,
-            &mut Context {
+            &mut RuntimeContext {
                 now,
                 prng: &mut self.prng,
                 epoch: partition.epoch,

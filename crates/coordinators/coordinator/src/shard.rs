@@ -42,7 +42,7 @@ pub trait Shard: Sized + 'static {
     /// The name of a timer. If a timer is scheduled again, its deadline moves.
     type Timer: Ord + Clone + Debug + Send;
     /// The follow-up action after a write is committed or has failed.
-    type After: Debug + Send;
+    type FollowUp: Debug + Send;
     /// A task for the owner; [`std::convert::Infallible`] if there are none.
     type Task: Debug + Send;
     /// The replicated state at one offset. It is cheap to create and clone.
@@ -60,7 +60,7 @@ pub trait Shard: Sized + 'static {
     /// shard is unloaded.
     fn after(
         &mut self,
-        after: Self::After,
+        after: Self::FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContextOf<'_, Self>,
     ) -> Option<WriteOf<Self>>;

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use milena_base::{Epoch, ErrorCode, Instant, Now, Offset, Prng, reached};
 
 use crate::event::{Batch, LoadedRecord, LogEnd, Payload};
-use crate::operation::{ShardOperation, Ticket, Waiting};
+use crate::operation::{ShardOperation, Ticket, QueuedOperation};
 use crate::runtime::Options;
 use crate::shard::{KeyValue, Marker, Producer, Shard};
 use crate::timers::Timers;
@@ -33,7 +33,7 @@ const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 /// Work that is queued while an append is in progress.
 enum Work<S: Shard> {
     /// An operation and its ticket.
-    Operation(u64, Box<dyn Waiting<S>>),
+    Operation(u64, Box<dyn QueuedOperation<S>>),
     Write(WriteOf<S>),
     /// A marker and the ticket for its result.
     EndTransaction(Marker, u64),
@@ -41,9 +41,9 @@ enum Work<S: Shard> {
 
 /// The kind of a batch: it decides how the batch is replayed.
 #[derive(Clone, Copy)]
-enum Kind {
+enum BatchKind {
     Plain { replay: bool },
-    Within(Producer),
+    Transactional(Producer),
     Marker(Marker),
 }
 
@@ -53,9 +53,9 @@ struct Appending<S: Shard> {
     under_way: Vec<S::Record>,
     /// The next batches of the same write.
     to_follow: VecDeque<(Vec<S::Record>, Vec<KeyValue>)>,
-    kind: Kind,
+    kind: BatchKind,
     response: Option<PendingResponse>,
-    after: Option<S::After>,
+    after: Option<S::FollowUp>,
 }
 
 /// A response that waits until the high watermark reaches `end`. The queue is sorted by `end`, and thus by `deadline`.
@@ -63,7 +63,7 @@ struct Parked<S: Shard> {
     end: Offset,
     deadline: Instant,
     response: Option<PendingResponse>,
-    after: Option<S::After>,
+    after: Option<S::FollowUp>,
 }
 
 /// A shard with its queues. Invariants: `high_watermark` and `written` never decrease. `snapshots` are in ascending order, above
@@ -80,12 +80,12 @@ pub(crate) struct Slot<S: Shard> {
     appending: Option<Appending<S>>,
     parked: VecDeque<Parked<S>>,
     /// The follow-ups of finished writes. They run before `queue`, since they belong to earlier requests.
-    follow_ups: VecDeque<(S::After, Result<(), ErrorCode>)>,
+    follow_ups: VecDeque<(S::FollowUp, Result<(), ErrorCode>)>,
     queue: VecDeque<Work<S>>,
 }
 
 /// The context that the runtime passes to every call.
-pub(crate) struct Context<'a, K> {
+pub(crate) struct RuntimeContext<'a, K> {
     pub now: Now,
     pub prng: &'a mut Prng,
     pub epoch: Epoch,
@@ -93,7 +93,7 @@ pub(crate) struct Context<'a, K> {
     pub outputs: &'a mut Vec<Output<K>>,
 }
 
-type ContextOf<'a, S> = Context<'a, <S as Shard>::Task>;
+type RuntimeContextOf<'a, S> = RuntimeContext<'a, <S as Shard>::Task>;
 
 /// The empty result of a marker.
 fn ended(ticket: u64) -> PendingResponse {
@@ -175,7 +175,7 @@ impl<S: Shard> Slot<S> {
     pub(crate) fn finish_load(
         &mut self,
         end: LogEnd,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         self.written = end.log_end;
         self.high_watermark = end.high_watermark.min(end.log_end);
@@ -197,7 +197,7 @@ impl<S: Shard> Slot<S> {
         &mut self,
         ticket: u64,
         operation: Q,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         if self.appending.is_some() || !self.follow_ups.is_empty() || !self.queue.is_empty() {
             self.queue
@@ -216,14 +216,14 @@ impl<S: Shard> Slot<S> {
         &mut self,
         marker: Marker,
         ticket: u64,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         self.queue.push_back(Work::EndTransaction(marker, ticket));
         self.drive(context)
     }
 
     /// Fails responses that have timed out, and handles due timers.
-    pub(crate) fn tick(&mut self, context: &mut ContextOf<'_, S>) -> Option<Batch> {
+    pub(crate) fn tick(&mut self, context: &mut RuntimeContextOf<'_, S>) -> Option<Batch> {
         while self
             .parked
             .front()
@@ -240,7 +240,7 @@ impl<S: Shard> Slot<S> {
     pub(crate) fn high_watermark(
         &mut self,
         offset: Offset,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         self.high_watermark = self.high_watermark.max(offset);
         self.commit(context);
@@ -251,7 +251,7 @@ impl<S: Shard> Slot<S> {
     pub(crate) fn appended(
         &mut self,
         result: Result<Offset, ErrorCode>,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         let mut appending = self.appending.take()?;
         match result {
@@ -275,7 +275,7 @@ impl<S: Shard> Slot<S> {
     }
 
     /// Fails all pending requests because the shard is being dropped.
-    pub(crate) fn unload(mut self, context: &mut ContextOf<'_, S>) {
+    pub(crate) fn unload(mut self, context: &mut RuntimeContextOf<'_, S>) {
         let error = ErrorCode::NotCoordinator;
         let parked = self.parked.drain(..).filter_map(|p| p.response);
         let owed = self.appending.take().and_then(|a| a.response);
@@ -307,7 +307,7 @@ impl<S: Shard> Slot<S> {
     // Internals.
 
     /// Handles queued requests and due timers until one of them appends something.
-    fn drive(&mut self, context: &mut ContextOf<'_, S>) -> Option<Batch> {
+    fn drive(&mut self, context: &mut RuntimeContextOf<'_, S>) -> Option<Batch> {
         while self.appending.is_none() {
             if let Some((after, result)) = self.follow_ups.pop_front() {
                 let write = self.with_context(context, |shard, shard_context| shard.after(after, result, shard_context));
@@ -338,7 +338,7 @@ impl<S: Shard> Slot<S> {
 
     fn with_context<T>(
         &mut self,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
         decide: impl FnOnce(&mut S, &mut ShardContextOf<'_, S>) -> T,
     ) -> T {
         let mut shard_context = ShardContext {
@@ -356,7 +356,7 @@ impl<S: Shard> Slot<S> {
         self.appending = Some(Appending {
             under_way: Vec::new(),
             to_follow: VecDeque::new(),
-            kind: Kind::Marker(marker),
+            kind: BatchKind::Marker(marker),
             response: Some(ended(ticket)),
             after: None,
         });
@@ -366,7 +366,7 @@ impl<S: Shard> Slot<S> {
     fn begin_or_queue(
         &mut self,
         write: Option<WriteOf<S>>,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) -> Option<Batch> {
         let write = write?;
         if self.appending.is_some() {
@@ -396,8 +396,8 @@ impl<S: Shard> Slot<S> {
             under_way,
             to_follow,
             kind: match write.within {
-                Some(producer) => Kind::Within(producer),
-                None => Kind::Plain {
+                Some(producer) => BatchKind::Transactional(producer),
+                None => BatchKind::Plain {
                     replay: write.replay,
                 },
             },
@@ -414,27 +414,27 @@ impl<S: Shard> Slot<S> {
         &mut self,
         base: Offset,
         batch: Vec<S::Record>,
-        kind: Kind,
-        context: &mut ContextOf<'_, S>,
+        kind: BatchKind,
+        context: &mut RuntimeContextOf<'_, S>,
     ) {
         debug_assert!(base >= self.written, "the log went back");
         let producer_id = match kind {
-            Kind::Within(producer) => producer.id,
-            Kind::Plain { .. } | Kind::Marker(_) => -1,
+            BatchKind::Transactional(producer) => producer.id,
+            BatchKind::Plain { .. } | BatchKind::Marker(_) => -1,
         };
         self.written = match kind {
-            Kind::Marker(_) => base + 1,
-            Kind::Plain { .. } | Kind::Within(_) => base + batch.len() as i64,
+            BatchKind::Marker(_) => base + 1,
+            BatchKind::Plain { .. } | BatchKind::Transactional(_) => base + batch.len() as i64,
         };
         let is_committed = self.written <= self.high_watermark;
         if !is_committed && self.committed.is_none() {
             self.committed = Some(self.shard.snapshot());
         }
-        if let Kind::Marker(marker) = kind {
+        if let BatchKind::Marker(marker) = kind {
             self.shard
                 .end_transaction(marker.producer.id, marker.committed);
         }
-        if !matches!(kind, Kind::Plain { replay: false }) {
+        if !matches!(kind, BatchKind::Plain { replay: false }) {
             for (i, record) in batch.into_iter().enumerate() {
                 self.shard.replay(base + i as i64, producer_id, record);
             }
@@ -449,8 +449,8 @@ impl<S: Shard> Slot<S> {
     fn park(
         &mut self,
         response: Option<PendingResponse>,
-        after: Option<S::After>,
-        context: &mut ContextOf<'_, S>,
+        after: Option<S::FollowUp>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) {
         if response.is_none() && after.is_none() {
             return;
@@ -465,7 +465,7 @@ impl<S: Shard> Slot<S> {
     }
 
     /// Updates the committed state and sends the responses that waited for it.
-    fn commit(&mut self, context: &mut ContextOf<'_, S>) {
+    fn commit(&mut self, context: &mut RuntimeContextOf<'_, S>) {
         while self
             .snapshots
             .front()
@@ -490,9 +490,9 @@ impl<S: Shard> Slot<S> {
     fn settle(
         &mut self,
         response: Option<PendingResponse>,
-        after: Option<S::After>,
+        after: Option<S::FollowUp>,
         result: Result<(), ErrorCode>,
-        context: &mut ContextOf<'_, S>,
+        context: &mut RuntimeContextOf<'_, S>,
     ) {
         let output = response.map(|owed| Output::Response(owed, result));
         context.outputs.extend(output);

@@ -12,18 +12,18 @@ use milena_base::Instant;
 #[derive(Debug)]
 pub(crate) struct Timers<K> {
     by_name: BTreeMap<K, Timer>,
-    queue: BTreeMap<Place, K>,
+    queue: BTreeMap<Position, K>,
     set: u64,
 }
 
 /// A deadline, and a number that grows with each timer that is set.
-type Place = (Instant, u64);
+type Position = (Instant, u64);
 
 #[derive(Clone, Copy, Debug)]
 struct Timer {
-    due: Place,
+    due: Position,
     /// Its position in the queue.
-    queued: Place,
+    queued: Position,
 }
 
 impl<K: Ord + Clone> Timers<K> {

@@ -35,7 +35,7 @@ pub enum StateOperation {
     },
     Delete,
     /// Reads the group's start offset and lag.
-    Look,
+    ReadProgress,
 }
 
 /// Identifies a timer by its group id and, for member timers, the member id.

@@ -10,17 +10,17 @@ use crate::context::ShardContext;
 /// The protocol type of consumers, whose metadata the coordinator can parse.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 /// The first version in which dynamic members receive their id before they join (KIP-394).
-pub(crate) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
+pub(crate) const MEMBER_ID_REQUIRED_MIN_VERSION: i16 = 4;
 
 /// A JoinGroup request with its context.
-pub(crate) struct Joining<'a> {
+pub(crate) struct JoinAttempt<'a> {
     pub(crate) ticket: Ticket<JoinGroupResponse>,
     pub(crate) context: &'a RequestContext,
     pub(crate) request: &'a JoinGroupRequest,
     pub(crate) config: &'a GroupConfig,
 }
 
-impl Joining<'_> {
+impl JoinAttempt<'_> {
     pub(crate) fn refuse(&self, member_id: &Str, error: ErrorCode, context: &mut ShardContext<'_>) {
         context.reply(self.ticket, join_error(member_id.clone(), error));
     }

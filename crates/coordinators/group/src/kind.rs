@@ -17,7 +17,7 @@ pub const LEAVE_STATIC_EPOCH: i32 = -2;
 
 /// When the retention period of a group's offsets starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExpiresSince {
+pub(crate) enum RetentionStart {
     /// At each offset's commit time. This applies if no member subscribes to the topic.
     Commit,
     /// When the group became empty, in milliseconds since 1970.
@@ -25,10 +25,10 @@ pub(crate) enum ExpiresSince {
 }
 
 /// First version of OffsetCommit whose generation may be a member epoch.
-const MEMBER_EPOCH_FROM: i16 = 9;
+const MEMBER_EPOCH_MIN_VERSION: i16 = 9;
 
 /// The parts of an OffsetCommit or TxnOffsetCommit that a group validates.
-pub(crate) struct Committing<'a> {
+pub(crate) struct CommitAttempt<'a> {
     pub(crate) request: &'a OffsetCommitRequest,
     /// The version of the OffsetCommit; `None` within a transaction.
     pub(crate) version: Option<i16>,
@@ -36,7 +36,7 @@ pub(crate) struct Committing<'a> {
     pub(crate) metadata_max: usize,
 }
 
-impl Committing<'_> {
+impl CommitAttempt<'_> {
     /// Kafka counts UTF-16 units.
     pub(crate) fn metadata_too_large(&self, partition: &OffsetCommitRequestPartition) -> bool {
         let metadata = partition.committed_metadata.as_ref();
@@ -54,7 +54,7 @@ impl Committing<'_> {
     /// Whether the request's version supports only generations.
     pub(crate) fn has_no_member_epoch(&self) -> bool {
         let version = self.version;
-        version.is_some_and(|version| version < MEMBER_EPOCH_FROM)
+        version.is_some_and(|version| version < MEMBER_EPOCH_MIN_VERSION)
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) trait GroupKind {
     fn is_subscribed_to(&self, topic: &Str) -> bool;
 
     /// When offset retention starts, or `None` if offsets cannot expire now.
-    fn offsets_expire_since(&self) -> Option<ExpiresSince>;
+    fn offsets_expire_since(&self) -> Option<RetentionStart>;
 
     /// Whether the group may be deleted once it has no offsets.
     fn may_be_forgotten(&self) -> bool;
@@ -91,7 +91,7 @@ pub(crate) trait GroupKind {
     }
 
     /// Checks that this member may commit these offsets.
-    fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode>;
+    fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode>;
 
     /// Whether the member may read offsets.
     fn validate_offset_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode>;

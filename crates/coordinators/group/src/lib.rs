@@ -34,11 +34,11 @@ pub use milena_coordinator::{
 };
 pub use offsets::{CommittedOffset, OffsetTable};
 pub use record::{
-    ConsumerRecord, GroupRecord, MemberTasks, OffsetKey, Resolved, ShareGroupRecord, StreamsRecord,
+    ConsumerRecord, GroupRecord, MemberTasks, OffsetKey, ResolvedRegex, ShareGroupRecord, StreamsRecord,
     TargetTasks, Task,
 };
-pub use shard::{Committed, Group, GroupShard, GroupShared, SeenGroup};
+pub use shard::{CommittedState, Group, GroupShard, GroupShared, GroupSummary};
 pub use share::ShareProgress;
-pub use streams::StreamsHeartbeat;
+pub use streams::StreamsHeartbeatResult;
 pub use topics::{DeletedTopic, Topics};
 pub use context::{StateOperation, StateTask, StateTaskId};

@@ -20,7 +20,7 @@ use milena_protocol::Str;
 pub use batches::{Batches, DeliveryState, StateBatch};
 pub use partition::{
     Acknowledgement, AcquireRequest, Acquired, Acquisition, Backlog, DeadLetter, Deliveries,
-    DeliveryRules, LogBatch, StateWrite, Tally, acknowledge_type,
+    DeliveryRules, LogBatch, StateWrite, RecordCount, acknowledge_type,
 };
 pub use store::{
     Cluster, Prune, ShareConfig, ShareCoordinator, ShareRecord, ShareShard, ShareShared,

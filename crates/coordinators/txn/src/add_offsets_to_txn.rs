@@ -2,11 +2,11 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Dispatcher, Producer, Request, RequestContext};
-use milena_protocol::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, Refuse};
+use milena_protocol::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ErrorResponse};
 
 use crate::add_partitions_to_txn::AddPartitions;
 use crate::shard::TxnShard;
-use crate::{FENCED_FROM, known_error};
+use crate::{PRODUCER_FENCED_MIN_VERSION, known_error};
 
 impl Request<TxnShard> for AddOffsetsToTxnRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
@@ -27,7 +27,7 @@ impl Request<TxnShard> for AddOffsetsToTxnRequest {
         let to_response = move |missing: Result<_, ErrorCode>| {
             let error = missing.err().unwrap_or(ErrorCode::None);
             AddOffsetsToTxnResponse {
-                error_code: known_error(error, context.api_version, FENCED_FROM).code(),
+                error_code: known_error(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
                 ..Default::default()
             }
         };

@@ -17,10 +17,10 @@ use crate::init_producer_id::producer_of;
 use crate::shard::{Cluster, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, FENCED_FROM, ShardContext, Write, known_error};
+use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, known_error};
 
 /// The first version with several transactions.
-const BATCHED_FROM: i16 = 4;
+const BATCHED_MIN_VERSION: i16 = 4;
 
 impl Request<TxnShard> for AddPartitionsToTxnRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
@@ -51,7 +51,7 @@ fn transactions(
     request: AddPartitionsToTxnRequest,
     version: i16,
 ) -> Vec<AddPartitionsToTxnTransaction> {
-    if version >= BATCHED_FROM {
+    if version >= BATCHED_MIN_VERSION {
         return request.transactions;
     }
     vec![AddPartitionsToTxnTransaction {
@@ -107,7 +107,7 @@ fn result(
             let error = error_of(&TopicPartition::new(topic.name.as_str(), index));
             AddPartitionsToTxnPartitionResult {
                 partition_index: index,
-                partition_error_code: known_error(error, version, FENCED_FROM).code(),
+                partition_error_code: known_error(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
             }
         };
         AddPartitionsToTxnTopicResult {
@@ -121,7 +121,7 @@ fn result(
     }
 }
 
-fn verdict(missing: &Missing, partition: &TopicPartition) -> ErrorCode {
+fn verdict(missing: &MissingPartitions, partition: &TopicPartition) -> ErrorCode {
     match missing {
         Ok(missing) if missing.contains(partition) => ErrorCode::TransactionAbortable,
         Ok(_) => ErrorCode::None,
@@ -131,7 +131,7 @@ fn verdict(missing: &Missing, partition: &TopicPartition) -> ErrorCode {
 
 fn build_response(mut results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPartitionsToTxnResponse {
     let mut response = AddPartitionsToTxnResponse::default();
-    if version >= BATCHED_FROM {
+    if version >= BATCHED_MIN_VERSION {
         response.results_by_transaction = results;
     } else if let Some(only) = results.pop() {
         response.results_by_topic_v3_and_below = only.topic_results;
@@ -140,7 +140,7 @@ fn build_response(mut results: Vec<AddPartitionsToTxnResult>, version: i16) -> A
 }
 
 /// The requested partitions that are not in the transaction. There are none if the request adds them.
-type Missing = Result<BTreeSet<TopicPartition>, ErrorCode>;
+type MissingPartitions = Result<BTreeSet<TopicPartition>, ErrorCode>;
 
 /// Adds partitions to a transaction, or checks whether they are in it.
 pub(crate) struct AddPartitions {
@@ -166,8 +166,8 @@ impl AddPartitions {
             },
             partitions,
             // Before v4 the request comes from a client. From v4 on it comes from a broker, for a client with KIP-890.
-            client_version: if version >= BATCHED_FROM {
-                EPOCH_BUMP_FROM
+            client_version: if version >= BATCHED_MIN_VERSION {
+                EPOCH_BUMP_MIN_VERSION
             } else {
                 0
             },
@@ -175,7 +175,7 @@ impl AddPartitions {
         }
     }
 
-    fn missing(&self, transaction: &Transaction) -> Missing {
+    fn missing(&self, transaction: &Transaction) -> MissingPartitions {
         is_current(transaction, self.producer)?;
         if transaction.state.is_prepared() {
             return Err(ErrorCode::ConcurrentTransactions);
@@ -195,12 +195,12 @@ impl AddPartitions {
 }
 
 impl ShardOperation<TxnShard> for AddPartitions {
-    type Output = Missing;
+    type Output = MissingPartitions;
 
     fn decide(
         self,
         shard: &mut TxnShard,
-        ticket: Ticket<Missing>,
+        ticket: Ticket<MissingPartitions>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let found = shard.transactions.get(&self.id);
@@ -230,7 +230,7 @@ impl ShardOperation<TxnShard> for AddPartitions {
         Some(Write::new(records).respond(ticket, Ok(BTreeSet::new())))
     }
 
-    fn refused(self, error: ErrorCode) -> Missing {
+    fn refused(self, error: ErrorCode) -> MissingPartitions {
         Err(error)
     }
 }

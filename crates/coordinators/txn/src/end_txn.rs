@@ -2,16 +2,16 @@
 
 use milena_base::{ErrorCode, Now, Plant, planted, reached};
 use milena_coordinator::{Dispatcher, Producer, ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{EndTxnRequest, EndTxnResponse, Refuse, Str};
+use milena_protocol::{EndTxnRequest, EndTxnResponse, ErrorResponse, Str};
 
 use crate::init_producer_id::producer_of;
-use crate::shard::{After, TxnShard};
+use crate::shard::{FollowUp, TxnShard};
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, FENCED_FROM, ShardContext, Write, known_error};
+use crate::{EPOCH_BUMP_MIN_VERSION, PRODUCER_FENCED_MIN_VERSION, ShardContext, Write, known_error};
 
 /// The first version that supports KIP-890 epoch bumps.
-const BUMPS_FROM: i16 = 5;
+const BUMP_REQUEST_MIN_VERSION: i16 = 5;
 
 impl Request<TxnShard> for EndTxnRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
@@ -19,15 +19,15 @@ impl Request<TxnShard> for EndTxnRequest {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidRequest));
         }
         let version = context.api_version;
-        let operation = End {
+        let operation = EndTxn {
             id: self.transactional_id.detached(),
             producer: Producer {
                 id: self.producer_id,
                 epoch: self.producer_epoch,
             },
             committed: self.committed,
-            client_version: if version >= BUMPS_FROM && !planted(Plant::Kafka17754) {
-                EPOCH_BUMP_FROM
+            client_version: if version >= BUMP_REQUEST_MIN_VERSION && !planted(Plant::Kafka17754) {
+                EPOCH_BUMP_MIN_VERSION
             } else {
                 0
             },
@@ -40,7 +40,7 @@ impl Request<TxnShard> for EndTxnRequest {
                 ..Default::default()
             },
             Err(error) => EndTxnResponse {
-                error_code: known_error(error, version, FENCED_FROM).code(),
+                error_code: known_error(error, version, PRODUCER_FENCED_MIN_VERSION).code(),
                 ..Default::default()
             },
         };
@@ -48,7 +48,7 @@ impl Request<TxnShard> for EndTxnRequest {
     }
 }
 
-struct End {
+struct EndTxn {
     id: Str,
     producer: Producer,
     committed: bool,
@@ -57,14 +57,14 @@ struct End {
 }
 
 /// The action to take for an EndTxn request.
-enum Verdict {
+enum EndAction {
     /// The transaction has already ended: repeat the previous response.
-    Repeated,
+    Retry,
     /// Commit or abort it.
     Prepare,
 }
 
-impl ShardOperation<TxnShard> for End {
+impl ShardOperation<TxnShard> for EndTxn {
     type Output = Result<Producer, ErrorCode>;
 
     fn decide(
@@ -78,7 +78,7 @@ impl ShardOperation<TxnShard> for End {
             Ok((producer, Some(next))) => {
                 let record = shard.record(self.id.clone(), next);
                 let write = Write::new(vec![record]).respond(ticket, Ok(producer));
-                Some(write.after(After::Prepared(vec![self.id])))
+                Some(write.after(FollowUp::Prepared(vec![self.id])))
             }
             Err(error) => {
                 context.reply(ticket, Err(error));
@@ -92,7 +92,7 @@ impl ShardOperation<TxnShard> for End {
     }
 }
 
-impl End {
+impl EndTxn {
     /// The producer's id and epoch after the request, and the transaction if it changes.
     fn next(
         &self,
@@ -102,17 +102,17 @@ impl End {
         let transaction = shard.transactions.get(&self.id);
         let transaction = transaction.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         let (committed, version) = (self.committed, self.client_version);
-        let verdict = if version >= EPOCH_BUMP_FROM {
+        let verdict = if version >= EPOCH_BUMP_MIN_VERSION {
             verdict_with_epochs(transaction, self.producer, committed)?
         } else {
             verdict(transaction, self.producer, committed)?
         };
         match verdict {
-            Verdict::Repeated => {
+            EndAction::Retry => {
                 reached("the end of a transaction is asked for again");
                 Ok((producer_of(transaction), None))
             }
-            Verdict::Prepare => {
+            EndAction::Prepare => {
                 let next = shard.decide_end(transaction, committed, version, now_ms)?;
                 Ok((producer_of(&next.completed(now_ms)), Some(next)))
             }
@@ -125,7 +125,7 @@ fn verdict(
     transaction: &Transaction,
     producer: Producer,
     committed: bool,
-) -> Result<Verdict, ErrorCode> {
+) -> Result<EndAction, ErrorCode> {
     if transaction.producer_id != producer.id {
         return Err(ErrorCode::InvalidProducerIdMapping);
     }
@@ -134,8 +134,8 @@ fn verdict(
     }
     match (transaction.state, committed) {
         (State::PrepareCommit | State::PrepareAbort, _) => Err(ErrorCode::ConcurrentTransactions),
-        (State::Ongoing, _) => Ok(Verdict::Prepare),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(Verdict::Repeated),
+        (State::Ongoing, _) => Ok(EndAction::Prepare),
+        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(EndAction::Retry),
         _ => Err(ErrorCode::InvalidTxnState),
     }
 }
@@ -145,7 +145,7 @@ fn verdict_with_epochs(
     transaction: &Transaction,
     producer: Producer,
     committed: bool,
-) -> Result<Verdict, ErrorCode> {
+) -> Result<EndAction, ErrorCode> {
     if transaction.state.is_prepared() {
         return Err(ErrorCode::ConcurrentTransactions);
     }
@@ -167,13 +167,13 @@ fn verdict_with_epochs(
         return Err(ErrorCode::ProducerFenced);
     }
     match (transaction.state, committed) {
-        (State::Ongoing, _) => Ok(Verdict::Prepare),
+        (State::Ongoing, _) => Ok(EndAction::Prepare),
         (State::CompleteCommit, true) | (State::CompleteAbort, false) if repeated => {
-            Ok(Verdict::Repeated)
+            Ok(EndAction::Retry)
         }
         // An abort without a transaction is also written, because it fences batches that are still in flight.
         (State::Empty | State::CompleteCommit | State::CompleteAbort, false) if !repeated => {
-            Ok(Verdict::Prepare)
+            Ok(EndAction::Prepare)
         }
         _ => Err(ErrorCode::InvalidTxnState),
     }

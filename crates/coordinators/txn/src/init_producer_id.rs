@@ -12,7 +12,7 @@ use crate::transaction::{NO_EPOCH, NO_TIMEOUT_MS, Transaction, is_exhausted};
 use crate::{ShardContext, Write, known_error};
 
 /// The first version that supports PRODUCER_FENCED.
-const FENCED_FROM: i16 = 4;
+const PRODUCER_FENCED_MIN_VERSION: i16 = 4;
 
 impl Request<TxnShard> for InitProducerIdRequest {
     fn dispatch<To>(self, dispatcher: &mut Dispatcher<TxnShard, To>, to: To, context: RequestContext, now: Now) {
@@ -23,12 +23,12 @@ impl Request<TxnShard> for InitProducerIdRequest {
                 ..Default::default()
             },
             Err(error) => InitProducerIdResponse {
-                error_code: known_error(error, context.api_version, FENCED_FROM).code(),
+                error_code: known_error(error, context.api_version, PRODUCER_FENCED_MIN_VERSION).code(),
                 producer_epoch: NO_EPOCH,
                 ..Default::default()
             },
         };
-        match Init::parse(self, &dispatcher.shared().config) {
+        match InitProducer::parse(self, &dispatcher.shared().config) {
             Ok(operation) => {
                 let shard = dispatcher.shard_of(&operation.id);
                 dispatcher.dispatch_then(to, shard, operation, to_response, now);
@@ -39,15 +39,15 @@ impl Request<TxnShard> for InitProducerIdRequest {
 }
 
 /// The initialization of a producer.
-struct Init {
+struct InitProducer {
     id: Str,
     timeout_ms: i32,
     /// The producer's previous id and epoch.
     expected: Option<Producer>,
 }
 
-impl Init {
-    fn parse(request: InitProducerIdRequest, config: &TxnConfig) -> Result<Init, ErrorCode> {
+impl InitProducer {
+    fn parse(request: InitProducerIdRequest, config: &TxnConfig) -> Result<InitProducer, ErrorCode> {
         let id = request.transactional_id.unwrap_or_default();
         let has_id = request.producer_id != -1;
         if has_id != (request.producer_epoch != NO_EPOCH) || id.is_empty() {
@@ -67,7 +67,7 @@ impl Init {
         if !request.enable2_pc && !(1..=config.timeout_ms_max).contains(&timeout_ms) {
             return Err(ErrorCode::InvalidTransactionTimeout);
         }
-        Ok(Init {
+        Ok(InitProducer {
             id: id.detached(),
             timeout_ms,
             expected: has_id.then_some(Producer {
@@ -78,7 +78,7 @@ impl Init {
     }
 }
 
-impl ShardOperation<TxnShard> for Init {
+impl ShardOperation<TxnShard> for InitProducer {
     type Output = Result<Producer, ErrorCode>;
 
     fn decide(
@@ -87,7 +87,7 @@ impl ShardOperation<TxnShard> for Init {
         ticket: Ticket<Self::Output>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
-        let Init {
+        let InitProducer {
             id,
             timeout_ms,
             expected,

@@ -50,10 +50,10 @@ pub(crate) type ShardContext<'a> = milena_coordinator::ShardContextOf<'a, TxnSha
 pub(crate) type Write = milena_coordinator::WriteOf<TxnShard>;
 
 /// The first `transaction.version` in which each transaction has its own epoch (KIP-890).
-pub const EPOCH_BUMP_FROM: i16 = 2;
+pub const EPOCH_BUMP_MIN_VERSION: i16 = 2;
 
 /// The first version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn that supports PRODUCER_FENCED.
-const FENCED_FROM: i16 = 2;
+const PRODUCER_FENCED_MIN_VERSION: i16 = 2;
 
 /// Older clients get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 fn known_error(error: ErrorCode, version: i16, fenced_from: i16) -> ErrorCode {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Dispatcher, ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::list_transactions_response::TransactionState as Listed;
-use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse, Refuse, Str};
+use milena_protocol::{ListTransactionsRequest, ListTransactionsResponse, ErrorResponse, Str};
 use regex_lite::Regex;
 
 use crate::shard::{Transactions, TxnShard};

@@ -14,7 +14,7 @@ use crate::markers::Markers;
 use crate::record::TxnRecord;
 use crate::state::State;
 use crate::transaction::Transaction;
-use crate::{EPOCH_BUMP_FROM, ShardContext, Write};
+use crate::{EPOCH_BUMP_MIN_VERSION, ShardContext, Write};
 
 /// The metadata that the coordinator needs.
 pub trait Cluster {
@@ -48,7 +48,7 @@ pub enum Timer {
 
 /// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
-pub enum After {
+pub enum FollowUp {
     /// Write the markers of these prepared transactions.
     Prepared(Vec<Str>),
     /// The transaction has ended. If that could not be written, its markers are written again.
@@ -56,7 +56,7 @@ pub enum After {
 }
 
 /// The delay before rechecking a prepared transaction whose write timed out.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 
 /// The state shared by all shards.
 #[derive(Clone)]
@@ -126,7 +126,7 @@ impl TxnShard {
                 producer: producer_of(transaction),
                 coordinator_epoch: epoch.0,
                 committed: transaction.state == State::PrepareCommit,
-                transaction_version: if version >= EPOCH_BUMP_FROM {
+                transaction_version: if version >= EPOCH_BUMP_MIN_VERSION {
                     version
                 } else {
                     0
@@ -158,7 +158,7 @@ impl TxnShard {
         let interval = match timer {
             Timer::AbortTimedOut => Duration::from_millis(self.shared.config.abort_interval_ms),
             Timer::Expire => Duration::from_millis(self.shared.config.expire_interval_ms),
-            Timer::Prepared(_) => LOOK_AGAIN,
+            Timer::Prepared(_) => RECHECK_DELAY,
         };
         context.schedule(timer, context.now.mono + interval);
     }
@@ -173,7 +173,7 @@ impl Shard for TxnShard {
     type Shared = TxnShared;
     type Record = TxnRecord;
     type Timer = Timer;
-    type After = After;
+    type FollowUp = FollowUp;
     type Task = Markers;
     type Snapshot = Transactions;
 
@@ -215,27 +215,27 @@ impl Shard for TxnShard {
 
     fn after(
         &mut self,
-        after: After,
+        after: FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let ids = match (after, result) {
-            (After::Prepared(ids), Ok(())) => {
+            (FollowUp::Prepared(ids), Ok(())) => {
                 self.request_markers(ids, context);
                 return None;
             }
-            (After::Completed(_), Ok(())) => return None,
-            (After::Completed(id), Err(ErrorCode::RequestTimedOut))
+            (FollowUp::Completed(_), Ok(())) => return None,
+            (FollowUp::Completed(id), Err(ErrorCode::RequestTimedOut))
                 if planted(Plant::Kafka10080) =>
             {
                 return self.complete(id, context.now.wall.0);
             }
             // The records may still be committed later.
-            (After::Prepared(ids), Err(_)) => {
+            (FollowUp::Prepared(ids), Err(_)) => {
                 reached("the decision about a transaction is not committed in time");
                 ids
             }
-            (After::Completed(id), Err(_)) => {
+            (FollowUp::Completed(id), Err(_)) => {
                 reached("the completion of a transaction is not committed in time");
                 vec![id]
             }
@@ -278,7 +278,7 @@ impl Shard for TxnShard {
             reached("a coordinator finds a transaction that was decided before it was elected");
         }
         // There are no records to write: this waits until the loaded ones are committed.
-        (!ids.is_empty()).then(|| Write::new(Vec::new()).after(After::Prepared(ids)))
+        (!ids.is_empty()).then(|| Write::new(Vec::new()).after(FollowUp::Prepared(ids)))
     }
 
     fn unloaded(&mut self, _: &mut ShardContext<'_>) {}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use milena_base::{ErrorCode, TopicPartition};
 
-use crate::EPOCH_BUMP_FROM;
+use crate::EPOCH_BUMP_MIN_VERSION;
 use crate::state::State;
 
 /// No producer has an epoch yet.
@@ -181,7 +181,7 @@ impl Transaction {
         let mut next = self.changed(state, now_ms);
         next.client_version = client_version;
         next.next_producer_id = next_producer_id.unwrap_or(NO_PRODUCER_ID);
-        if client_version >= EPOCH_BUMP_FROM {
+        if client_version >= EPOCH_BUMP_MIN_VERSION {
             next.producer_epoch = self.producer_epoch.saturating_add(1);
             next.last_producer_epoch = self.producer_epoch;
         }
@@ -199,7 +199,7 @@ impl Transaction {
             _ => State::CompleteAbort,
         };
         let mut next = self.changed(state, now_ms);
-        if self.client_version >= EPOCH_BUMP_FROM && self.next_producer_id != NO_PRODUCER_ID {
+        if self.client_version >= EPOCH_BUMP_MIN_VERSION && self.next_producer_id != NO_PRODUCER_ID {
             next.producer_id = self.next_producer_id;
             next.producer_epoch = 0;
         }

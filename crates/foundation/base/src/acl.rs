@@ -107,7 +107,7 @@ pub const WILDCARD: &str = "*";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AclHost {
     Any,
-    One(IpAddr),
+    Address(IpAddr),
     Range(AddressRange),
     /// The text is not an address. It matches no client, as in Kafka.
     Invalid,
@@ -121,14 +121,14 @@ impl AclHost {
         if text.contains('/') {
             return AddressRange::parse(text).map_or(AclHost::Invalid, AclHost::Range);
         }
-        text.parse().map_or(AclHost::Invalid, AclHost::One)
+        text.parse().map_or(AclHost::Invalid, AclHost::Address)
     }
 
     /// Whether this matches a client's address.
     pub fn matches(self, address: IpAddr) -> bool {
         match self {
             AclHost::Any => true,
-            AclHost::One(one) => one == address,
+            AclHost::Address(one) => one == address,
             AclHost::Range(range) => range.contains(address),
             AclHost::Invalid => false,
         }

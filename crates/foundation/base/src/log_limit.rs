@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::Instant;
 
-const PAUSE: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The policy for a new key when the table of recent keys is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl<K: Ord> LogLimit<K> {
     /// one.
     pub fn count(&self, key: K, now: Instant) -> Option<u64> {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_over = |logged: &Logged| now.since(logged.at) >= PAUSE;
+        let is_over = |logged: &Logged| now.since(logged.at) >= LOG_INTERVAL;
         if let Some(same) = logged.get_mut(&key) {
             same.unlogged += 1;
             if !is_over(same) {

@@ -112,40 +112,40 @@ impl AlterOp {
 
 /// Why a change is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refused {
+pub struct AlterError {
     pub code: ErrorCode,
     pub message: String,
 }
 
-impl Refused {
-    pub(crate) fn config(message: impl Into<String>) -> Refused {
-        Refused {
+impl AlterError {
+    pub(crate) fn config(message: impl Into<String>) -> AlterError {
+        AlterError {
             code: ErrorCode::InvalidConfig,
             message: message.into(),
         }
     }
 
-    pub(crate) fn request(message: impl Into<String>) -> Refused {
-        Refused {
+    pub(crate) fn request(message: impl Into<String>) -> AlterError {
+        AlterError {
             code: ErrorCode::InvalidRequest,
             message: message.into(),
         }
     }
 }
 
-impl From<Invalid> for Refused {
-    fn from(invalid: Invalid) -> Refused {
-        Refused::config(invalid.0)
+impl From<Invalid> for AlterError {
+    fn from(invalid: Invalid) -> AlterError {
+        AlterError::config(invalid.0)
     }
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for AlterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.code, self.message)
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for AlterError {}
 
 /// A resource's configs.
 pub type ConfigValues = BTreeMap<String, String>;
@@ -162,7 +162,7 @@ pub fn incremental(
     kind: ResourceType,
     current: &ConfigValues,
     ops: &[(String, AlterOp, Option<String>)],
-) -> Result<ConfigChanges, Refused> {
+) -> Result<ConfigChanges, AlterError> {
     let mut changes = Vec::with_capacity(ops.len());
     for (key, op, argument) in ops {
         let old = current.get(key);
@@ -192,7 +192,7 @@ fn list_change(
     old: Option<&String>,
     op: AlterOp,
     argument: &str,
-) -> Result<String, Refused> {
+) -> Result<String, AlterError> {
     let splittable = matches!(kind, ResourceType::Topic | ResourceType::Broker);
     let row = kind
         .scope()
@@ -200,7 +200,7 @@ fn list_change(
         .and_then(|scope| keys(scope).get(key));
     let Some(row) = row.filter(|row| row.kind == Type::List) else {
         let op = op.name();
-        return Err(Refused::config(format!(
+        return Err(AlterError::config(format!(
             "Can't {op} to key {key} because its type is not LIST."
         )));
     };
@@ -282,7 +282,7 @@ pub fn check(
     name: &str,
     current: &ConfigValues,
     changes: &[(String, Option<String>)],
-) -> Result<(), Refused> {
+) -> Result<(), AlterError> {
     for (key, value) in changes {
         if kind == ResourceType::Broker {
             check_broker_record(context, name, current, key, value.as_deref())?;
@@ -291,7 +291,7 @@ pub fn check(
             .as_ref()
             .map_or(0, |value| value.encode_utf16().count());
         if length > VALUE_LENGTH_MAX {
-            return Err(Refused::config(
+            return Err(AlterError::config(
                 "The configuration value cannot be added because it exceeds the maximum value size \
                  of 32767 bytes.",
             ));
@@ -309,7 +309,7 @@ pub fn check(
             check_group_name(name)?;
             group::check(context.config, &new)
         }
-        ResourceType::Unknown | ResourceType::BrokerLogger => Err(Refused::request(format!(
+        ResourceType::Unknown | ResourceType::BrokerLogger => Err(AlterError::request(format!(
             "Unknown resource type {}",
             kind.name()
         ))),
@@ -324,7 +324,7 @@ pub fn check_new_topic(
     context: &Context<'_>,
     name: &str,
     configs: &[(String, Option<String>)],
-) -> Result<ConfigValues, Refused> {
+) -> Result<ConfigValues, AlterError> {
     let nulls: Vec<&str> = configs
         .iter()
         .filter(|(_, v)| v.is_none())
@@ -332,7 +332,7 @@ pub fn check_new_topic(
         .collect();
     if !nulls.is_empty() {
         let nulls = nulls.join(",");
-        return Err(Refused::config(format!(
+        return Err(AlterError::config(format!(
             "Null value not supported for topic configs: {nulls}"
         )));
     }
@@ -352,7 +352,7 @@ fn check_broker_record(
     current: &ConfigValues,
     key: &str,
     value: Option<&str>,
-) -> Result<(), Refused> {
+) -> Result<(), AlterError> {
     // A client that is connected to a controller bypasses the checks of the brokers.
     if !context.forwarded
         && startup_only::is_new_value(current, key, value)
@@ -360,7 +360,7 @@ fn check_broker_record(
     {
         return Err(startup_only::refusal(key));
     }
-    let refuse = |message: &str| Err(Refused::config(message));
+    let refuse = |message: &str| Err(AlterError::config(message));
     match key {
         "min.insync.replicas" if context.elr_enabled && !name.is_empty() => {
             refuse("Broker-level min.insync.replicas cannot be altered while ELR is enabled.")
@@ -392,11 +392,11 @@ fn check_broker_record(
 ///
 /// # Errors
 /// `INVALID_TOPIC_EXCEPTION`, or `INVALID_REQUEST` for an empty name, which would stand for all topics.
-pub fn check_topic_name(name: &str) -> Result<(), Refused> {
+pub fn check_topic_name(name: &str) -> Result<(), AlterError> {
     const LENGTH_MAX: usize = 249;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let reason = match name {
-        "" => return Err(Refused::request("Default topic resources are not allowed.")),
+        "" => return Err(AlterError::request("Default topic resources are not allowed.")),
         "." | ".." => format!("'{name}' is not allowed"),
         _ if name.encode_utf16().count() > LENGTH_MAX => {
             format!("the length of '{name}' is longer than the max allowed length {LENGTH_MAX}")
@@ -408,33 +408,33 @@ pub fn check_topic_name(name: &str) -> Result<(), Refused> {
         _ => return Ok(()),
     };
     let message = format!("Topic name is invalid: {reason}");
-    Err(Refused {
+    Err(AlterError {
         code: ErrorCode::InvalidTopicException,
         message,
     })
 }
 
-fn check_broker_name(name: &str) -> Result<(), Refused> {
+fn check_broker_name(name: &str) -> Result<(), AlterError> {
     match name.parse::<i32>() {
         _ if name.is_empty() => Ok(()),
-        Ok(id) if id < 0 => Err(Refused::request("Invalid negative broker ID.")),
+        Ok(id) if id < 0 => Err(AlterError::request("Invalid negative broker ID.")),
         Ok(_) => Ok(()),
-        Err(_) => Err(Refused::request(
+        Err(_) => Err(AlterError::request(
             "Unable to parse broker name as a base 10 number.",
         )),
     }
 }
 
-fn check_group_name(name: &str) -> Result<(), Refused> {
+fn check_group_name(name: &str) -> Result<(), AlterError> {
     if name.is_empty() {
-        return Err(Refused::request("Default group resources are not allowed."));
+        return Err(AlterError::request("Default group resources are not allowed."));
     }
     Ok(())
 }
 
 /// Checks the new values of a topic: names, types and the rules between keys. Old values are not checked. They may come
 /// from an older version with other keys and other bounds, and must not prevent other changes.
-fn check_topic(config: &NodeConfig, old: &ConfigValues, new: &ConfigValues) -> Result<(), Refused> {
+fn check_topic(config: &NodeConfig, old: &ConfigValues, new: &ConfigValues) -> Result<(), AlterError> {
     let changed = new
         .iter()
         .filter(|(key, value)| old.get(*key) != Some(*value));
@@ -443,7 +443,7 @@ fn check_topic(config: &NodeConfig, old: &ConfigValues, new: &ConfigValues) -> R
         .keys()
         .find(|name| keys(Scope::Topic).get(name).is_none())
     {
-        return Err(Refused::config(format!(
+        return Err(AlterError::config(format!(
             "Unknown topic config name: {name}"
         )));
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::alter::Refused;
+use crate::alter::AlterError;
 use crate::key::{Scope, keys};
 use crate::value::{Invalid, Value};
 
@@ -81,15 +81,15 @@ pub(crate) fn resolve_values(
 }
 
 /// Checks the whole configuration of a subscription.
-pub(crate) fn check(name: &str, new: &BTreeMap<String, String>) -> Result<(), Refused> {
+pub(crate) fn check(name: &str, new: &BTreeMap<String, String>) -> Result<(), AlterError> {
     if name.is_empty() {
-        return Err(Refused::request("Subscription name can't be empty"));
+        return Err(AlterError::request("Subscription name can't be empty"));
     }
     if let Some(key) = new
         .keys()
         .find(|key| keys(Scope::ClientMetrics).get(key).is_none())
     {
-        return Err(Refused::request(format!(
+        return Err(AlterError::request(format!(
             "Unknown client metrics configuration: {key}"
         )));
     }
@@ -97,7 +97,7 @@ pub(crate) fn check(name: &str, new: &BTreeMap<String, String>) -> Result<(), Re
     if let Some(Some(Value::Int(interval))) = values.get("interval.ms")
         && !(100..=3_600_000).contains(interval)
     {
-        return Err(Refused::request(format!(
+        return Err(AlterError::request(format!(
             "Invalid value {interval} for interval.ms, interval must be between 100 and 3600000 (1 \
              hour)"
         )));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::alter::{self, AlterOp, ConfigChanges, ConfigValues, Refused, ResourceType};
+use crate::alter::{self, AlterOp, ConfigChanges, ConfigValues, AlterError, ResourceType};
 use crate::describe::{Layers, listener_base, synonym_names};
 use crate::dynamic_address::{ADVERTISED, DYNAMIC_ADDRESS};
 use crate::java;
@@ -70,7 +70,7 @@ impl Layers {
         one_broker: bool,
         current: &ConfigValues,
         changes: &ConfigChanges,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), AlterError> {
         let new = alter::apply(current, changes);
         let bare: BTreeMap<&str, &String> = new
             .iter()
@@ -106,7 +106,7 @@ impl Layers {
             [&new, &self.dynamic_broker]
         };
         let config =
-            overlay(&self.fixed, &layers).map_err(|error| Refused::request(error.to_string()))?;
+            overlay(&self.fixed, &layers).map_err(|error| AlterError::request(error.to_string()))?;
         if new.contains_key(ADVERTISED) {
             self.check_dynamic_address(&config)?;
         }
@@ -123,7 +123,7 @@ impl Layers {
         one_broker: bool,
         current: &ConfigValues,
         ops: &[(String, AlterOp, Option<String>)],
-    ) -> Result<ConfigChanges, Refused> {
+    ) -> Result<ConfigChanges, AlterError> {
         for (name, op, _) in ops {
             let word = match op {
                 AlterOp::Append => "append",
@@ -131,10 +131,10 @@ impl Layers {
                 AlterOp::Set | AlterOp::Delete => continue,
             };
             match keys(Scope::Broker).get(name) {
-                None => return Err(Refused::config(format!("Unknown config name: {name}"))),
+                None => return Err(AlterError::config(format!("Unknown config name: {name}"))),
                 Some(key) if key.kind == Type::List => {}
                 Some(_) => {
-                    return Err(Refused::config(format!(
+                    return Err(AlterError::config(format!(
                         "Config value {word} is not allowed for config key: {name}"
                     )));
                 }
@@ -146,7 +146,7 @@ impl Layers {
     }
 
     /// Refuses keys that have no effect on this node yet.
-    fn check_built(&self, changes: &ConfigChanges) -> Result<(), Refused> {
+    fn check_built(&self, changes: &ConfigChanges) -> Result<(), AlterError> {
         for (name, value) in changes {
             let Some(value) = value else { continue };
             let base = listener_base(name).unwrap_or(name);
@@ -156,7 +156,7 @@ impl Layers {
             let built = key.support != Support::NotYet && !FIXED_WHILE_RUNNING.contains(&base);
             let same = self.current.value(base).map(Value::to_text) == Some(value.clone());
             if !built && !same {
-                return Err(Refused::request(format!(
+                return Err(AlterError::request(format!(
                     "{name} cannot be changed while this node is running: not supported yet"
                 )));
             }
@@ -165,11 +165,11 @@ impl Layers {
     }
 
     /// Thread pools and cleaner threads cannot change too much at a time.
-    fn check_steps(&self, new: &NodeConfig) -> Result<(), Refused> {
+    fn check_steps(&self, new: &NodeConfig) -> Result<(), AlterError> {
         for key in THREAD_POOLS {
             let (old, new) = (self.current.int(key), new.int(key));
             let refuse = |reason: String| {
-                Err(Refused::request(format!(
+                Err(AlterError::request(format!(
                     "Dynamic thread count update validation failed for {key}={new}: {reason}"
                 )))
             };
@@ -189,11 +189,11 @@ impl Layers {
             new.int("log.cleaner.threads"),
         );
         match new {
-            _ if new < 1 => Err(Refused::request("Log cleaner threads should be at least 1")),
-            _ if new < old / 2 => Err(Refused::request(format!(
+            _ if new < 1 => Err(AlterError::request("Log cleaner threads should be at least 1")),
+            _ if new < old / 2 => Err(AlterError::request(format!(
                 "Log cleaner threads cannot be reduced to less than half the current value {old}"
             ))),
-            _ if i64::from(new) > i64::from(old) * 2 => Err(Refused::request(format!(
+            _ if i64::from(new) > i64::from(old) * 2 => Err(AlterError::request(format!(
                 "Log cleaner threads cannot be increased to more than double the current value {old}"
             ))),
             _ => Ok(()),
@@ -255,18 +255,18 @@ fn usable(
 fn refuse_names<'a>(
     names: impl Iterator<Item = &'a &'a str>,
     message: &str,
-) -> Result<(), Refused> {
+) -> Result<(), AlterError> {
     let names: Vec<&str> = names.copied().collect();
     if names.is_empty() {
         return Ok(());
     }
-    Err(Refused::request(format!(
+    Err(AlterError::request(format!(
         "{message}: {}",
         java::list_text(&names)
     )))
 }
 
-fn check_types(configs: &ConfigValues) -> Result<(), Refused> {
+fn check_types(configs: &ConfigValues) -> Result<(), AlterError> {
     for (name, value) in configs {
         let base = name
             .strip_prefix("listener.name.")
@@ -274,7 +274,7 @@ fn check_types(configs: &ConfigValues) -> Result<(), Refused> {
         let key = keys(Scope::Broker).get(base.map_or(name, |(_, base)| base));
         if let Some(key) = key.filter(|key| key.is_dynamic()) {
             key.parse_strict(value)
-                .map_err(|invalid| Refused::request(invalid.0))?;
+                .map_err(|invalid| AlterError::request(invalid.0))?;
         }
     }
     Ok(())

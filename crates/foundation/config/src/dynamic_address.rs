@@ -3,7 +3,7 @@
 //! Kafka allowed this only with ZooKeeper. Testcontainers relies on it, because a container's published port is known
 //! only after the start. The broker's registration keeps the addresses of the file, so other brokers would not see it.
 
-use crate::alter::Refused;
+use crate::alter::AlterError;
 use crate::describe::Layers;
 use crate::{Endpoint, NodeConfig};
 
@@ -24,14 +24,14 @@ impl Layers {
     }
 
     /// Checks that a dynamic value has a complete address for each advertised listener of the file.
-    pub(crate) fn check_dynamic_address(&self, new: &NodeConfig) -> Result<(), Refused> {
+    pub(crate) fn check_dynamic_address(&self, new: &NodeConfig) -> Result<(), AlterError> {
         let new = new.advertised_broker_listeners();
         for old in self.fixed.advertised_broker_listeners() {
             if !new
                 .iter()
                 .any(|new| new.listener == old.listener && is_complete(new))
             {
-                return Err(Refused::request(format!(
+                return Err(AlterError::request(format!(
                     "{ADVERTISED} must have a host and a port for listener {}",
                     old.listener
                 )));

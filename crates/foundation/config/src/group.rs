@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::alter::Refused;
+use crate::alter::AlterError;
 use crate::java;
 use crate::key::{Scope, keys};
 use crate::node::NodeConfig;
@@ -172,12 +172,12 @@ fn clamped(config: &NodeConfig, key: &str, value: Value) -> Value {
 }
 
 /// Checks the whole configuration of a group: names, types and the broker's bounds.
-pub(crate) fn check(config: &NodeConfig, new: &BTreeMap<String, String>) -> Result<(), Refused> {
+pub(crate) fn check(config: &NodeConfig, new: &BTreeMap<String, String>) -> Result<(), AlterError> {
     if let Some(name) = new
         .keys()
         .find(|name| keys(Scope::Group).get(name).is_none())
     {
-        return Err(Refused::config(format!(
+        return Err(AlterError::config(format!(
             "Unknown group config name: {name}"
         )));
     }
@@ -200,27 +200,27 @@ pub(crate) fn check(config: &NodeConfig, new: &BTreeMap<String, String>) -> Resu
         check_session(config, &parsed, kind)?;
     }
     match parsed.get("errors.deadletterqueue.topic.name") {
-        Some(Value::String(topic)) if topic.starts_with("__") => Err(Refused::config(
+        Some(Value::String(topic)) if topic.starts_with("__") => Err(AlterError::config(
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
         )),
         _ => Ok(()),
     }
 }
 
-fn check_tags(new: &BTreeMap<String, String>) -> Result<(), Refused> {
+fn check_tags(new: &BTreeMap<String, String>) -> Result<(), AlterError> {
     let tags = java::split_list(
         new.get("streams.rack.aware.assignment.tags")
             .map_or("", |v| v),
     );
     if tags.iter().collect::<BTreeSet<_>>().len() < tags.len() {
-        return Err(Refused::config(
+        return Err(AlterError::config(
             "streams.rack.aware.assignment.tags must not contain duplicate tag keys.",
         ));
     }
     Ok(())
 }
 
-fn check_bounds(config: &NodeConfig, key: &str, number: i64) -> Result<(), Refused> {
+fn check_bounds(config: &NodeConfig, key: &str, number: i64) -> Result<(), AlterError> {
     let message = match bounds(config, key) {
         Some((Some(min), Some(max))) if number < min || number > max => {
             format!("{key} must be in the range {min} to {max} inclusive.")
@@ -233,16 +233,16 @@ fn check_bounds(config: &NodeConfig, key: &str, number: i64) -> Result<(), Refus
         }
         _ => return Ok(()),
     };
-    Err(Refused::config(message))
+    Err(AlterError::config(message))
 }
 
-fn check_assignor(config: &NodeConfig, name: &str) -> Result<(), Refused> {
+fn check_assignor(config: &NodeConfig, name: &str) -> Result<(), AlterError> {
     let known = config.list("group.streams.assignors");
     if known.iter().any(|known| known == name) {
         return Ok(());
     }
     let known = java::list_text(known);
-    Err(Refused::config(format!(
+    Err(AlterError::config(format!(
         "streams.assignor.name '{name}' is not a registered task assignor. Registered assignors \
          are: {known}."
     )))
@@ -254,7 +254,7 @@ fn check_session(
     config: &NodeConfig,
     parsed: &BTreeMap<&str, Value>,
     kind: &str,
-) -> Result<(), Refused> {
+) -> Result<(), AlterError> {
     let session_key = format!("{kind}.session.timeout.ms");
     let heartbeat_key = format!("{kind}.heartbeat.interval.ms");
     let own = |key: &str| parsed.get(key).and_then(Value::integer);
@@ -265,7 +265,7 @@ fn check_session(
     let effective =
         |own: Option<i64>, key: &str| own.unwrap_or_else(|| config.long(&format!("group.{key}")));
     if effective(session, &session_key) <= effective(heartbeat, &heartbeat_key) {
-        return Err(Refused::config(format!(
+        return Err(AlterError::config(format!(
             "{session_key} must be greater than {heartbeat_key}"
         )));
     }

@@ -512,7 +512,7 @@ fn bad_value(key: &Key, text: &str) -> Problem {
 }
 
 /// The alternative to suggest for each Java class key.
-const INSTEAD: &[(&str, &str)] = &[(
+const ALTERNATIVES: &[(&str, &str)] = &[(
     "client.quota.callback.class",
     "remove it, and use kafka-configs to set quotas for users, client ids and their defaults",
 )];
@@ -537,7 +537,7 @@ fn check_support(
                 Some(default) => {
                     format!("not supported yet: only the default, {default:?}, is allowed")
                 }
-                None => match INSTEAD.iter().find(|(name, _)| *name == key.name) {
+                None => match ALTERNATIVES.iter().find(|(name, _)| *name == key.name) {
                     Some((_, instead)) => format!("Java classes cannot be loaded: {instead}"),
                     None => "not supported yet: remove it".into(),
                 },

@@ -14,7 +14,7 @@ pub enum Owner {
 
 /// The values that a key can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Takes {
+enum ValueType {
     Millis,
     Factor,
     Switch,
@@ -22,10 +22,10 @@ enum Takes {
 
 /// A key with its default and documentation.
 #[derive(Debug)]
-pub struct OwnKey {
+pub struct ExtensionKey {
     pub name: &'static str,
     pub owner: Owner,
-    takes: Takes,
+    takes: ValueType,
     pub default: &'static str,
     pub documentation: &'static str,
 }
@@ -37,58 +37,58 @@ pub(crate) const NOT_BEFORE_MAX: &str = "share.not.before.max.ms";
 /// Whether a topic's oldest segments are deleted when the disk is full.
 pub const RETENTION_ON_FULL: &str = "retention.on.full";
 
-static KEYS: [OwnKey; 5] = [
-    OwnKey {
+static KEYS: [ExtensionKey; 5] = [
+    ExtensionKey {
         name: DELAY,
         owner: Owner::Group,
-        takes: Takes::Millis,
+        takes: ValueType::Millis,
         default: "0",
         documentation: "The delay before a released record is redelivered; 0 disables the delay.",
     },
-    OwnKey {
+    ExtensionKey {
         name: MULTIPLIER,
         owner: Owner::Group,
-        takes: Takes::Factor,
+        takes: ValueType::Factor,
         default: "1",
         documentation: "The factor by which the delay grows with each further delivery.",
     },
-    OwnKey {
+    ExtensionKey {
         name: DELAY_MAX,
         owner: Owner::Group,
-        takes: Takes::Millis,
+        takes: ValueType::Millis,
         default: "3600000",
         documentation: "The maximum delay before a released record is redelivered.",
     },
-    OwnKey {
+    ExtensionKey {
         name: NOT_BEFORE_MAX,
         owner: Owner::Group,
-        takes: Takes::Millis,
+        takes: ValueType::Millis,
         default: "0",
         documentation: "The maximum delay that a record can request with its not-before header; 0 ignores the header.",
     },
-    OwnKey {
+    ExtensionKey {
         name: RETENTION_ON_FULL,
         owner: Owner::Topic,
-        takes: Takes::Switch,
+        takes: ValueType::Switch,
         default: "false",
         documentation: "Whether the oldest segments are deleted when the disk is full. Otherwise, writes are rejected.",
     },
 ];
 
-impl OwnKey {
+impl ExtensionKey {
     /// Looks up a Milena-specific group or topic key by name.
-    pub fn of(owner: Owner, name: &str) -> Option<&'static OwnKey> {
-        let mut keys = OwnKey::all(owner);
+    pub fn of(owner: Owner, name: &str) -> Option<&'static ExtensionKey> {
+        let mut keys = ExtensionKey::all(owner);
         keys.find(|key| key.name == name)
     }
 
     /// All Milena-specific keys of groups or of topics.
-    pub fn all(owner: Owner) -> impl Iterator<Item = &'static OwnKey> {
+    pub fn all(owner: Owner) -> impl Iterator<Item = &'static ExtensionKey> {
         KEYS.iter().filter(move |key| key.owner == owner)
     }
 
     /// Splits a stored name into the key and the group or topic id.
-    pub fn parse_stored(stored: &str) -> Option<(&'static OwnKey, &str)> {
+    pub fn parse_stored(stored: &str) -> Option<(&'static ExtensionKey, &str)> {
         let (name, of) = stored.split_once(':')?;
         let key = KEYS.iter().find(|key| key.name == name)?;
         Some((key, of))
@@ -101,9 +101,9 @@ impl OwnKey {
 
     pub fn kind(&self) -> Type {
         match self.takes {
-            Takes::Millis => Type::Long,
-            Takes::Factor => Type::Double,
-            Takes::Switch => Type::Boolean,
+            ValueType::Millis => Type::Long,
+            ValueType::Factor => Type::Double,
+            ValueType::Switch => Type::Boolean,
         }
     }
 
@@ -111,15 +111,15 @@ impl OwnKey {
     /// If the value is invalid for this key.
     pub fn check(&self, value: &str) -> Result<(), Invalid> {
         let (fits, expected) = match self.takes {
-            Takes::Millis => (
+            ValueType::Millis => (
                 millis(value).is_some(),
                 "must be a non-negative number of milliseconds",
             ),
-            Takes::Factor => (
+            ValueType::Factor => (
                 number(value).is_some_and(|factor| (1.0..=1000.0).contains(&factor)),
                 "must be a number from 1 to 1000",
             ),
-            Takes::Switch => (switch(value).is_some(), "must be true or false"),
+            ValueType::Switch => (switch(value).is_some(), "must be true or false"),
         };
         if fits {
             Ok(())
@@ -154,12 +154,12 @@ mod tests {
 
     #[test]
     fn a_group_may_have_any_name() {
-        let delay = OwnKey::of(Owner::Group, DELAY).expect("it is ours");
+        let delay = ExtensionKey::of(Owner::Group, DELAY).expect("it is ours");
         let stored = delay.stored("a:b c");
-        let (key, group) = OwnKey::parse_stored(&stored).expect("it is ours");
+        let (key, group) = ExtensionKey::parse_stored(&stored).expect("it is ours");
         assert_eq!((key.name, group), (DELAY, "a:b c"));
-        assert!(OwnKey::parse_stored("log.retention.ms:g").is_none());
-        assert!(OwnKey::of(Owner::Topic, DELAY).is_none());
+        assert!(ExtensionKey::parse_stored("log.retention.ms:g").is_none());
+        assert!(ExtensionKey::of(Owner::Topic, DELAY).is_none());
     }
 
     #[test]

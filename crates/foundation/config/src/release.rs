@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::own_keys::{
-    DELAY, DELAY_MAX, MULTIPLIER, NOT_BEFORE_MAX, OwnKey, Owner, millis, number,
+    DELAY, DELAY_MAX, MULTIPLIER, NOT_BEFORE_MAX, ExtensionKey, Owner, millis, number,
 };
 
 /// How long a share group delays the redelivery of released records.
@@ -29,7 +29,7 @@ impl ReleaseDelays {
     /// Reads the keys through `value`. Invalid values are treated as unset.
     pub fn of<'a>(value: impl Fn(&str) -> Option<&'a str>) -> ReleaseDelays {
         let of_key = |name: &str| {
-            let key = OwnKey::of(Owner::Group, name).expect("the table has it");
+            let key = ExtensionKey::of(Owner::Group, name).expect("the table has it");
             let set = value(name).filter(|set| key.check(set).is_ok());
             set.unwrap_or(key.default)
         };

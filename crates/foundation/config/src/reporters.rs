@@ -5,7 +5,7 @@ use crate::node::{NodeConfig, Warning};
 const KEYS: [&str; 2] = ["metric.reporters", "kafka.metrics.reporters"];
 
 /// The alternative for a reporter whose class name contains this text. The first match applies.
-const INSTEAD: &[(&str, &str)] = &[
+const ALTERNATIVES: &[(&str, &str)] = &[
     (
         "CruiseControl",
         "Cruise Control's metrics topic is not supported yet; metrics.listener serves metrics for Prometheus",
@@ -22,7 +22,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ("Strimzi", "metrics.listener serves the metrics"),
 ];
 
-const OTHERWISE: &str = "metrics.listener serves metrics for Prometheus, and OTEL_EXPORTER_OTLP_ENDPOINT exports them to a collector";
+const DEFAULT_ALTERNATIVE: &str = "metrics.listener serves metrics for Prometheus, and OTEL_EXPORTER_OTLP_ENDPOINT exports them to a collector";
 
 /// One warning for each reporter, except Kafka's default JMX reporter.
 pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
@@ -32,8 +32,8 @@ pub(crate) fn warnings(config: &NodeConfig) -> Vec<Warning> {
     });
     let others = named.filter(|(_, class)| !class.ends_with(".JmxReporter"));
     let warning = |(key, class): (&&str, &String)| {
-        let known = INSTEAD.iter().find(|(part, _)| class.contains(part));
-        let instead = known.map_or(OTHERWISE, |(_, instead)| instead);
+        let known = ALTERNATIVES.iter().find(|(part, _)| class.contains(part));
+        let instead = known.map_or(DEFAULT_ALTERNATIVE, |(_, instead)| instead);
         Warning(format!(
             "{key}={class}: Java classes cannot be loaded; {instead}"
         ))

@@ -1,7 +1,7 @@
 //! Names that Kafka's rules accept as dynamic configs, but that a node reads only from its properties file. Storing
 //! such a value would report a change that never happens.
 
-use crate::alter::{ConfigValues, Refused};
+use crate::alter::{ConfigValues, AlterError};
 use crate::key::{Scope, keys};
 use crate::node::NodeConfig;
 
@@ -87,8 +87,8 @@ pub(crate) fn is_new_value(current: &ConfigValues, name: &str, value: Option<&st
     value.is_some() && value != current.get(name).map(String::as_str)
 }
 
-pub(crate) fn refusal(name: &str) -> Refused {
-    Refused::request(format!(
+pub(crate) fn refusal(name: &str) -> AlterError {
+    AlterError::request(format!(
         "{name} cannot be changed dynamically: set it in the properties file and restart the node"
     ))
 }
@@ -110,7 +110,7 @@ mod tests {
         NodeConfig::from_properties(&properties).unwrap().0
     }
 
-    fn check(stored: &ConfigValues, name: &str, value: Option<&str>) -> Result<(), Refused> {
+    fn check(stored: &ConfigValues, name: &str, value: Option<&str>) -> Result<(), AlterError> {
         let changes = vec![(name.to_owned(), value.map(str::to_owned))];
         Layers::new(config()).check_broker_change(true, stored, &changes)
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use crate::java::{split_list, trim};
 use crate::proxy::Proxy;
 use crate::value::Secret;
-use crate::zookeeper_guard::ZooKeeperGuard;
+use crate::zookeeper_guard::ZooKeeperSecurity;
 
 const TRUST_STORE: &str = "javax.net.ssl.trustStore";
 const TRUST_STORE_TYPE: &str = "javax.net.ssl.trustStoreType";
@@ -93,7 +93,7 @@ pub struct SystemProperties {
     /// `org.apache.kafka.disallowed.login.modules`; `None`: Kafka's default.
     pub disallowed_login_modules: Option<Vec<String>>,
     /// ZooKeeper's own options, which begin with `zookeeper.`
-    pub zookeeper: ZooKeeperGuard,
+    pub zookeeper: ZooKeeperSecurity,
     /// `javax.net.ssl.trustStore`, with its password and type.
     pub trust_store: Option<TrustStore>,
     /// `https.proxyHost`, `https.proxyPort` and `http.nonProxyHosts`: the proxy for requests to OAuth servers.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::alter::Refused;
+use crate::alter::AlterError;
 use crate::key::{Key, Scope, keys};
 use crate::node::NodeConfig;
 use crate::value::{Invalid, Value};
@@ -345,10 +345,10 @@ pub(crate) fn check_rules(
     config: &NodeConfig,
     old: &BTreeMap<String, String>,
     new: &TopicSettings,
-) -> Result<(), Refused> {
+) -> Result<(), AlterError> {
     let (min, max) = (new.min_compaction_lag_ms, new.max_compaction_lag_ms);
     if min > max {
-        return Err(Refused::config(format!(
+        return Err(AlterError::config(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > \
              max.compaction.lag.ms ({max})"
         )));
@@ -360,7 +360,7 @@ pub(crate) fn check_rules(
         .get("remote.storage.enable")
         .is_some_and(|v| v.eq_ignore_ascii_case("true"));
     if was_remote && !new.remote_log_delete_on_disable {
-        return Err(Refused::config(
+        return Err(AlterError::config(
             "It is invalid to disable remote storage without deleting remote data. If you want to \
              keep the remote data and turn to read only, please set \
              `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
@@ -371,15 +371,15 @@ pub(crate) fn check_rules(
     Ok(())
 }
 
-fn check_remote(config: &NodeConfig, new: &TopicSettings) -> Result<(), Refused> {
+fn check_remote(config: &NodeConfig, new: &TopicSettings) -> Result<(), AlterError> {
     if !config.has_remote_storage() {
-        return Err(Refused::config(
+        return Err(AlterError::config(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
              with remote log storage.",
         ));
     }
     if new.cleanup_policy.compact {
-        return Err(Refused::config(
+        return Err(AlterError::config(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
              being an empty list.",
         ));
@@ -404,7 +404,7 @@ fn retentions(new: &TopicSettings, unit: &str) -> (i64, i64) {
     }
 }
 
-fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
+fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
     let (all, local) = retentions(new, unit);
     let reason = match local {
         _ if all == -1 || local == -2 => return Ok(()),
@@ -417,7 +417,7 @@ fn check_local_retention(new: &TopicSettings, unit: &str) -> Result<(), Refused>
     Err(Invalid::value(&format!("local.retention.{unit}"), &local.to_string(), &reason).into())
 }
 
-fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
+fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
     let (all, local) = retentions(new, unit);
     let effective = if local == -2 { all } else { local };
     let lag = if unit == "bytes" {
@@ -433,12 +433,12 @@ fn check_copy_lag(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
     Err(Invalid::value(&format!("remote.copy.lag.{unit}"), &lag.to_string(), &reason).into())
 }
 
-fn check_copy_disabled(new: &TopicSettings, unit: &str) -> Result<(), Refused> {
+fn check_copy_disabled(new: &TopicSettings, unit: &str) -> Result<(), AlterError> {
     let (all, local) = retentions(new, unit);
     if !new.remote_log_copy_disable || local == -2 || local == all {
         return Ok(());
     }
-    Err(Refused::config(format!(
+    Err(AlterError::config(format!(
         "When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and \
          `retention.{unit}` must be set to the identical value because there will be no more logs \
          copied to the remote storage."

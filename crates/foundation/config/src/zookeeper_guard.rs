@@ -10,16 +10,16 @@ const PREFIX: &str = "zookeeper.";
 const NO_REVOCATION: &str =
     "ZooKeeper's certificate is not checked for revocation: remove the key if that is acceptable";
 /// The error if a properties file or ZooKeeper shows that Kafka's own migration is in progress.
-pub const OWN_MIGRATION: &str = "the cluster is in the middle of Apache Kafka's own migration to KRaft. Nothing was changed. Finish it with Apache \
+pub const KAFKA_MIGRATION_ERROR: &str = "the cluster is in the middle of Apache Kafka's own migration to KRaft. Nothing was changed. Finish it with Apache \
  Kafka 3.9: restart each broker with process.roles=broker and without zookeeper.connect, then each controller \
  without zookeeper.metadata.migration.enable, and then switch to Milena. Or roll it back: stop the KRaft \
  controllers, delete two znodes with 'zookeeper-shell.sh ZOOKEEPER delete /controller' and 'zookeeper-shell.sh \
  ZOOKEEPER delete /migration', and remove zookeeper.metadata.migration.enable from the brokers' properties files";
 /// Unsupported settings, which are rejected.
-const REFUSED: [(&str, &str); 3] = [
+const UNSUPPORTED: [(&str, &str); 3] = [
     ("zookeeper.ssl.crl.enable", NO_REVOCATION),
     ("zookeeper.ssl.ocsp.enable", NO_REVOCATION),
-    ("zookeeper.metadata.migration.enable", OWN_MIGRATION),
+    ("zookeeper.metadata.migration.enable", KAFKA_MIGRATION_ERROR),
 ];
 /// ZooKeeper system properties whose Kafka keys have different names. Before 2.5, they were the only way to enable TLS.
 const OPTIONS: &[(&str, &str)] = &[
@@ -34,24 +34,24 @@ const OPTIONS: &[(&str, &str)] = &[
 
 /// Keys of `zookeeper.`, without that beginning: `ssl.keystore.location`.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct ZooKeeperGuard(BTreeMap<String, String>);
+pub struct ZooKeeperSecurity(BTreeMap<String, String>);
 
 /// Hides the values, which include passwords.
-impl fmt::Debug for ZooKeeperGuard {
+impl fmt::Debug for ZooKeeperSecurity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
 
-impl ZooKeeperGuard {
+impl ZooKeeperSecurity {
     /// Reads the settings from a properties file.
-    pub fn of(properties: &Properties) -> ZooKeeperGuard {
+    pub fn of(properties: &Properties) -> ZooKeeperSecurity {
         let keys = properties.as_map().iter();
         let keys = keys.filter_map(|(key, value)| {
             let key = key.strip_prefix(PREFIX)?.to_owned();
             Some((key, value.trim().to_owned()))
         });
-        ZooKeeperGuard(keys.collect())
+        ZooKeeperSecurity(keys.collect())
     }
 
     /// Sets a Java system property, such as `zookeeper.ssl.keyStore.location`.
@@ -65,7 +65,7 @@ impl ZooKeeperGuard {
 
     /// Falls back to `KAFKA_OPTS` for keys that the file does not set.
     #[must_use]
-    pub fn or(mut self, options: &ZooKeeperGuard) -> ZooKeeperGuard {
+    pub fn or(mut self, options: &ZooKeeperSecurity) -> ZooKeeperSecurity {
         for (key, value) in &options.0 {
             self.0.entry(key.clone()).or_insert_with(|| value.clone());
         }
@@ -94,7 +94,7 @@ impl ZooKeeperGuard {
 
 /// The errors for unsupported settings in a file.
 pub fn refused(properties: &Properties) -> Vec<Problem> {
-    let problems = REFUSED.iter().filter_map(|(key, reason)| {
+    let problems = UNSUPPORTED.iter().filter_map(|(key, reason)| {
         let value = properties.get(key)?;
         let is_enabled = value.trim().eq_ignore_ascii_case("true");
         is_enabled.then(|| Problem {
@@ -116,10 +116,10 @@ mod tests {
             ("zookeeper.ssl.client.enable", "true"),
             ("zookeeper.ssl.keystore.password", "secret"),
         ]);
-        let mut options = ZooKeeperGuard::default();
+        let mut options = ZooKeeperSecurity::default();
         options.set_option("zookeeper.ssl.keyStore.password", "other");
         options.set_option("zookeeper.ssl.trustStore.location", "/t");
-        let guard = ZooKeeperGuard::of(&file).or(&options);
+        let guard = ZooKeeperSecurity::of(&file).or(&options);
         assert!(guard.has_tls() && !guard.sets_acls());
         assert_eq!(guard.get("ssl.keystore.password"), Some("secret"));
         assert_eq!(guard.get("ssl.truststore.location"), Some("/t"));

@@ -21,8 +21,8 @@ mod slice;
 
 pub use conformance::disk_conformance;
 pub use error::{DiskError, Op, is_exhausted, is_full, retryable_if_full};
-pub use open_files::{KeptFile, OpenFiles, set_open_files_max};
-pub use os::{OsDisk, WaitBy, wait, wait_by};
+pub use open_files::{CachedFile, OpenFiles, set_open_files_max};
+pub use os::{OsDisk, BlockingHook, wait, wait_by};
 pub use port::{Advice, DirEntry, DirLock, Disk, File, FileSystem, OpenMode, Space, Stat};
 pub use replace::{open_empty, place, read_all, replace, stage};
 pub use sim::SimDisk;

@@ -12,14 +12,14 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use crate::File;
 
 /// The open files of the operating system's disk. All nodes in one process share them.
-pub(crate) static OF_PROCESS: LazyLock<OpenFiles> = LazyLock::new(OpenFiles::default);
+pub(crate) static PROCESS_OPEN_FILES: LazyLock<OpenFiles> = LazyLock::new(OpenFiles::default);
 
 /// Sets how many files the logs of this process can keep open between two calls. Beyond that, files that were not used
 /// lately are closed. Call this before the first log is opened. Without it, there is no limit.
 ///
 /// The number must leave room for connections, and a reserve: a call may open a few more files while it runs.
 pub fn set_open_files_max(files: usize) {
-    OF_PROCESS.set_max(files);
+    PROCESS_OPEN_FILES.set_max(files);
 }
 
 /// Lists shorter than this are not purged of dropped files.
@@ -102,22 +102,22 @@ impl OpenFiles {
 
 /// An open file. It counts against the limit until it is dropped.
 #[derive(Debug)]
-struct Open {
+struct OpenFile {
     file: Arc<dyn File>,
     count: Arc<AtomicUsize>,
 }
 
-impl Open {
-    fn new(file: Arc<dyn File>, files: &OpenFiles) -> Open {
+impl OpenFile {
+    fn new(file: Arc<dyn File>, files: &OpenFiles) -> OpenFile {
         files.open.fetch_add(1, Ordering::Relaxed);
-        Open {
+        OpenFile {
             file,
             count: Arc::clone(&files.open),
         }
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenFile {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Ordering::Relaxed);
     }
@@ -132,7 +132,7 @@ struct Slot {
 
 #[derive(Debug, Default)]
 struct State {
-    open: Option<Open>,
+    open: Option<OpenFile>,
     used: bool,
     /// Whether the file must stay open for its readers, because its name now refers to another file.
     pinned: bool,
@@ -181,7 +181,7 @@ impl Slot {
             let synced = self.sync(&*file);
             drop(file);
             state = self.state();
-            let in_use = |open: &Open| Arc::strong_count(&open.file) > 1;
+            let in_use = |open: &OpenFile| Arc::strong_count(&open.file) > 1;
             let is_used = state.used || state.open.as_ref().is_some_and(in_use);
             if synced.is_err() || is_used || self.written() > state.synced {
                 return false;
@@ -208,11 +208,11 @@ impl Slot {
 /// A file that is opened on demand and closed when descriptors run short. The caller passes a function that opens it,
 /// because its name may change.
 #[derive(Debug, Default)]
-pub struct KeptFile {
+pub struct CachedFile {
     slot: OnceLock<Arc<Slot>>,
 }
 
-impl KeptFile {
+impl CachedFile {
     fn slot(&self) -> &Arc<Slot> {
         self.slot.get_or_init(Arc::default)
     }
@@ -236,14 +236,14 @@ impl KeptFile {
             return Ok(Arc::clone(&open.file));
         }
         let file = open()?;
-        state.open = Some(Open::new(Arc::clone(&file), files));
+        state.open = Some(OpenFile::new(Arc::clone(&file), files));
         if !std::mem::replace(&mut state.is_listed, true) {
             files.list(slot);
         }
         Ok(file)
     }
 
-    /// Like [`KeptFile::get`]. From now on, the file stays open while this value exists.
+    /// Like [`CachedFile::get`]. From now on, the file stays open while this value exists.
     pub fn pin(
         &self,
         files: &OpenFiles,
@@ -253,7 +253,7 @@ impl KeptFile {
         let mut state = self.slot().state();
         state.pinned = true;
         if state.open.is_none() {
-            state.open = Some(Open::new(file, files));
+            state.open = Some(OpenFile::new(file, files));
         }
         Ok(())
     }
@@ -326,12 +326,12 @@ mod tests {
         let (disk, files) = (SimDisk::new(1), OpenFiles::default());
         files.set_max(1000);
         let open = || {
-            let kept = KeptFile::default();
+            let kept = CachedFile::default();
             let file = kept.get(&files, || disk.open(Path::new("/f"), OpenMode::Create));
             file.unwrap();
             kept
         };
-        let _alive: Vec<KeptFile> = (0..10).map(|_| open()).collect();
+        let _alive: Vec<CachedFile> = (0..10).map(|_| open()).collect();
         for _ in 0..10_000 {
             drop(open());
             assert!(files.slots().len() <= PURGE_LEN_MIN);

@@ -21,20 +21,20 @@ use crate::{
 const WRITE_PARTS_MAX: usize = 1024;
 
 /// A hook for blocking I/O. It hands the thread's other work to other threads and then runs its argument once.
-pub type WaitBy = fn(&mut dyn FnMut());
+pub type BlockingHook = fn(&mut dyn FnMut());
 
 thread_local! {
-    static WAIT_BY: Cell<Option<WaitBy>> = const { Cell::new(None) };
+    static BLOCKING_HOOK: Cell<Option<BlockingHook>> = const { Cell::new(None) };
 }
 
 /// Sets this thread's hook for blocking I/O. A thread that serves many connections uses it for page cache misses.
-pub fn wait_by(wait: WaitBy) {
-    WAIT_BY.set(Some(wait));
+pub fn wait_by(wait: BlockingHook) {
+    BLOCKING_HOOK.set(Some(wait));
 }
 
 /// Runs `work`, which may block, through this thread's hook ([`wait_by`]).
 pub fn wait<T>(work: impl FnOnce() -> T) -> T {
-    let Some(wait) = WAIT_BY.get() else {
+    let Some(wait) = BLOCKING_HOOK.get() else {
         return work();
     };
     let (mut work, mut done) = (Some(work), None);
@@ -93,7 +93,7 @@ impl Disk for OsDisk {
     }
 
     fn open_files(&self) -> &OpenFiles {
-        &open_files::OF_PROCESS
+        &open_files::PROCESS_OPEN_FILES
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -207,7 +207,7 @@ impl OsFile {
 
     /// Reads once. A blocking read goes through this thread's hook ([`wait_by`]).
     fn read_some(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let Some(wait) = WAIT_BY.get() else {
+        let Some(wait) = BLOCKING_HOOK.get() else {
             return self.file.read_at(buf, position);
         };
         if let Some(read) = cached_bytes(platform::read_cached(&self.file, buf, position)) {

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 
 /// The private directories of this process, one for each node.
-static ALL: RwLock<Vec<Private>> = RwLock::new(Vec::new());
+static ALL: RwLock<Vec<PrivateDir>> = RwLock::new(Vec::new());
 
 /// The owner and group of a private directory's files.
 #[derive(Clone)]
-pub struct Private {
+pub struct PrivateDir {
     dir: PathBuf,
     user: u32,
     group: u32,
@@ -20,7 +20,7 @@ pub struct Private {
 /// Makes a directory's files private: the existing ones, and those that this process creates later.
 pub fn keep(dir: &Path) -> io::Result<()> {
     let owner = fs::metadata(dir)?;
-    let private = Private {
+    let private = PrivateDir {
         dir: dir.to_path_buf(),
         user: owner.uid(),
         group: owner.gid(),
@@ -43,13 +43,13 @@ pub fn keep(dir: &Path) -> io::Result<()> {
 }
 
 /// The private directory that contains this file, if any.
-pub fn of(file: &Path) -> Option<Private> {
+pub fn of(file: &Path) -> Option<PrivateDir> {
     let dir = file.parent()?;
     let all = ALL.read().unwrap_or_else(PoisonError::into_inner);
     all.iter().find(|private| private.dir == dir).cloned()
 }
 
-impl Private {
+impl PrivateDir {
     fn fits(&self, file: &Metadata) -> bool {
         let owner = (file.uid(), file.gid());
         file.mode() & 0o777 == shared_mode(file) && owner == (self.user, self.group)

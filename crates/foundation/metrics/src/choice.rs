@@ -4,13 +4,13 @@ use crate::{Family, Label, Sink};
 
 /// Patterns of family names to include and exclude. `*` matches any text.
 #[derive(Clone, Debug, Default)]
-pub struct Choice {
+pub struct FamilyFilter {
     /// If empty, all families are included.
     pub only: Vec<String>,
     pub except: Vec<String>,
 }
 
-impl Choice {
+impl FamilyFilter {
     pub fn takes(&self, name: &str) -> bool {
         let is_in = |masks: &[String]| masks.iter().any(|mask| fits(mask, name));
         (self.only.is_empty() || is_in(&self.only)) && !is_in(&self.except)
@@ -36,13 +36,13 @@ fn fits(mask: &str, name: &str) -> bool {
     left.ends_with(tail)
 }
 
-/// Forwards the families that a [`Choice`] includes. The others need not be computed.
-pub struct Chosen<'a> {
-    pub choice: &'a Choice,
+/// Forwards the families that a [`FamilyFilter`] includes. The others need not be computed.
+pub struct FilteredSink<'a> {
+    pub choice: &'a FamilyFilter,
     pub to: &'a mut dyn Sink,
 }
 
-impl Sink for Chosen<'_> {
+impl Sink for FilteredSink<'_> {
     fn family(&mut self, family: &Family<'_>) -> bool {
         self.choice.takes(family.name) && self.to.family(family)
     }
@@ -61,7 +61,7 @@ mod tests {
         let takes = |only: &[&str], except: &[&str], name: &str| {
             let all = |masks: &[&str]| masks.iter().map(|mask| (*mask).to_owned()).collect();
             let (only, except) = (all(only), all(except));
-            Choice { only, except }.takes(name)
+            FamilyFilter { only, except }.takes(name)
         };
         assert!(takes(&[], &[], "kafka_log_log_size"));
         assert!(takes(&["kafka_log_log_size"], &[], "kafka_log_log_size"));

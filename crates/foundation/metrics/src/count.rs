@@ -37,9 +37,9 @@ impl Counter {
 
 /// A [`Counter`] with one writer at a time. It is as cheap as a plain integer.
 #[derive(Debug, Default)]
-pub struct Tally(AtomicU64);
+pub struct SingleWriterCounter(AtomicU64);
 
-impl Tally {
+impl SingleWriterCounter {
     pub fn add(&self, many: u64) {
         self.0.store(self.get() + many, Ordering::Relaxed);
     }

@@ -13,7 +13,7 @@ const POWER_MAX: u32 = 32;
 const BUCKETS: usize = ((POWER_MAX - STEP_BITS + 1) as usize) << STEP_BITS;
 
 /// The exponential decay rate per second, as in Kafka's histograms.
-const FORGOTTEN_EACH_SECOND: f64 = 0.015;
+const DECAY_PER_SECOND: f64 = 0.015;
 
 /// Kafka's quantiles, and their names in Prometheus.
 pub const QUANTILES: [(&str, f64); 6] = [
@@ -29,12 +29,12 @@ pub const QUANTILES: [(&str, f64); 6] = [
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
-    recent: Mutex<Recent>,
+    recent: Mutex<DecayedCounts>,
 }
 
 /// The state after the last read.
 #[derive(Debug, Default)]
-struct Recent {
+struct DecayedCounts {
     looked: Instant,
     /// Empty before the first read.
     seen: Vec<u64>,
@@ -68,7 +68,7 @@ impl Histogram {
     }
 }
 
-impl Recent {
+impl DecayedCounts {
     /// Merges new values. If there are none, no decay is applied, so the last quantiles remain.
     fn look(&mut self, buckets: &[AtomicU64], now: Instant) {
         self.seen.resize(BUCKETS, 0);
@@ -78,7 +78,7 @@ impl Recent {
             return;
         }
         let seconds = now.since(self.looked).as_secs_f64();
-        let kept = (-FORGOTTEN_EACH_SECOND * seconds).exp();
+        let kept = (-DECAY_PER_SECOND * seconds).exp();
         for ((weight, seen), count) in self.weights.iter_mut().zip(&self.seen).zip(&counts) {
             *weight = *weight * kept + (count - seen) as f64;
         }

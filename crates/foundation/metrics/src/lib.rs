@@ -15,13 +15,13 @@ mod text;
 mod unnamed;
 
 pub use beans::{BeanQuery, Beans};
-pub use choice::{Choice, Chosen};
-pub use count::{Counter, Gauge, Tally};
+pub use choice::{FamilyFilter, FilteredSink};
+pub use count::{Counter, Gauge, SingleWriterCounter};
 pub use distribution::Distribution;
 pub use histogram::{Histogram, QUANTILES};
-pub use recent::Recent;
+pub use recent::WindowedStat;
 pub use text::Text;
-pub use unnamed::Unnamed;
+pub use unnamed::AnonymousSink;
 
 /// One metric with all its series. This node's families are statics; client metrics are named at run time.
 #[derive(Debug, PartialEq, Eq)]

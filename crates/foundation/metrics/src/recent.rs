@@ -10,7 +10,7 @@ const WINDOW: Duration = Duration::from_secs(30);
 
 /// A sensor for recent values. It takes a lock, so use it for at most a few thousand events per second.
 #[derive(Debug, Default)]
-pub struct Recent(Mutex<Windows>);
+pub struct WindowedStat(Mutex<Windows>);
 
 #[derive(Debug, Default)]
 struct Windows {
@@ -26,7 +26,7 @@ struct Window {
     max: f64,
 }
 
-impl Recent {
+impl WindowedStat {
     pub fn record(&self, value: f64, now: Instant) {
         let mut windows = self.0.lock().expect("no panic while held");
         if windows.now.count == 0 || now.since(windows.now.begun) >= WINDOW {
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn values_expire_after_a_minute() {
         let at = |second: u64| Instant::from_millis(second * 1_000);
-        let recent = Recent::default();
+        let recent = WindowedStat::default();
         assert_eq!(recent.per_second(at(5)), 0.0);
         assert_eq!((recent.average(at(5)), recent.max(at(5))), (None, None));
         recent.record(30.0, at(10));

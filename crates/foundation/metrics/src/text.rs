@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use crate::{Family, Kind, Label, Sink};
 
 /// Output is written in chunks of about this size, so that a large page is never fully in memory.
-const PIECE_BYTES: usize = 32 * 1024;
+const CHUNK_BYTES: usize = 32 * 1024;
 
 /// A metrics page that is written as it is generated.
 pub struct Text<W> {
@@ -23,7 +23,7 @@ impl<W: Write> Text<W> {
     pub fn new(to: W) -> Text<W> {
         Text {
             to,
-            piece: Vec::with_capacity(PIECE_BYTES + 1024),
+            piece: Vec::with_capacity(CHUNK_BYTES + 1024),
             family: String::new(),
             head: None,
             failed: None,
@@ -92,7 +92,7 @@ impl<W: Write> Sink for Text<W> {
         self.piece.push(b' ');
         write_number(&mut self.piece, value);
         self.piece.push(b'\n');
-        if self.piece.len() >= PIECE_BYTES {
+        if self.piece.len() >= CHUNK_BYTES {
             self.write_piece();
         }
     }

@@ -15,9 +15,9 @@ const NAMING_LABELS: [&str; 5] = [
 const REPLICA_FETCHERS: (&str, Label<'static>) = ("clientId", Label::Text("Replica"));
 
 /// Passes on only the series that name no topic, group, user or client.
-pub struct Unnamed<'a>(pub &'a mut dyn Sink);
+pub struct AnonymousSink<'a>(pub &'a mut dyn Sink);
 
-impl Sink for Unnamed<'_> {
+impl Sink for AnonymousSink<'_> {
     fn family(&mut self, family: &Family<'_>) -> bool {
         self.0.family(family)
     }
@@ -41,7 +41,7 @@ mod tests {
     fn only_series_without_names_are_passed_on() {
         let mut page = Vec::new();
         let mut text = Text::new(&mut page);
-        let mut sink = Unnamed(&mut text);
+        let mut sink = AnonymousSink(&mut text);
         assert!(sink.family(&Family::own(Kind::Gauge, "m", "A metric.")));
         for label in NAMING_LABELS {
             sink.series(&[("partition", 0.into()), (label, "secret".into())], 1.0);

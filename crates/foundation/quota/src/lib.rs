@@ -2,7 +2,7 @@
 //! does not depend on clients or configuration keys.
 //!
 //! Start at [`Rate`], a windowed average of bytes, time or connections. Controller mutations use a [`Bucket`].
-//! [`Recent`] keeps a rate or a bucket per client in bounded memory.
+//! [`ExpiringMap`] keeps a rate or a bucket per client in bounded memory.
 #![forbid(unsafe_code)]
 
 mod bucket;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 pub use bucket::{Allowance, Bucket};
 pub use rate::Rate;
-pub use recent::Recent;
+pub use recent::ExpiringMap;
 
 /// The sampling windows: `quota.window.num` and `quota.window.size.seconds`, or a similar pair of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

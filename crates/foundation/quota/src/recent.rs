@@ -8,7 +8,7 @@ use milena_base::Instant;
 /// A map with two generations. An accessed entry moves to the young generation, and the old one is dropped as a whole,
 /// so eviction never scans.
 #[derive(Debug)]
-pub struct Recent<K, V> {
+pub struct ExpiringMap<K, V> {
     young: BTreeMap<K, V>,
     old: BTreeMap<K, V>,
     turned: Instant,
@@ -16,11 +16,11 @@ pub struct Recent<K, V> {
     capacity: usize,
 }
 
-impl<K: Clone + Ord, V: Default> Recent<K, V> {
+impl<K: Clone + Ord, V: Default> ExpiringMap<K, V> {
     /// `keep` is the minimum retention of a value. If there are more than `capacity` values, the least recently used are
     /// evicted earlier.
-    pub fn new(keep: Duration, capacity: usize) -> Recent<K, V> {
-        Recent {
+    pub fn new(keep: Duration, capacity: usize) -> ExpiringMap<K, V> {
+        ExpiringMap {
             young: BTreeMap::new(),
             old: BTreeMap::new(),
             turned: Instant::ZERO,

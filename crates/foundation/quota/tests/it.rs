@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_quota::{Allowance, Bucket, Rate, Recent, Windows};
+use milena_quota::{Allowance, Bucket, Rate, ExpiringMap, Windows};
 use proptest::prelude::*;
 
-const KAFKAS: Windows = Windows {
+const KAFKA_WINDOWS: Windows = Windows {
     count: 11,
     each: Duration::from_secs(1),
 };
@@ -20,9 +20,9 @@ fn ms(millis: u64) -> Instant {
 fn greedy(amount: f64, pause: u64, until: u64) -> Vec<u64> {
     let (mut rate, mut at, mut used) = (Rate::default(), 0, Vec::new());
     while at < until {
-        rate.record(amount, KAFKAS, ms(at));
+        rate.record(amount, KAFKA_WINDOWS, ms(at));
         used.push(at);
-        let wait = rate.wait(QUOTA, KAFKAS, ms(at));
+        let wait = rate.wait(QUOTA, KAFKA_WINDOWS, ms(at));
         at += pause + wait.as_nanos().div_ceil(1_000_000) as u64;
     }
     used
@@ -31,33 +31,33 @@ fn greedy(amount: f64, pause: u64, until: u64) -> Vec<u64> {
 #[test]
 fn the_first_burst_is_ten_seconds_worth() {
     let mut rate = Rate::default();
-    rate.record(10_000.0, KAFKAS, ms(0));
-    assert_eq!(rate.wait(QUOTA, KAFKAS, ms(0)), Duration::ZERO);
-    rate.record(2_500.0, KAFKAS, ms(0));
-    let wait = rate.wait(QUOTA, KAFKAS, ms(0));
+    rate.record(10_000.0, KAFKA_WINDOWS, ms(0));
+    assert_eq!(rate.wait(QUOTA, KAFKA_WINDOWS, ms(0)), Duration::ZERO);
+    rate.record(2_500.0, KAFKA_WINDOWS, ms(0));
+    let wait = rate.wait(QUOTA, KAFKA_WINDOWS, ms(0));
     assert_eq!(wait, Duration::from_millis(2_500));
-    assert_eq!(rate.wait(QUOTA, KAFKAS, ms(11_000)), Duration::ZERO);
-    rate.record(1_000.0, KAFKAS, ms(20_000));
-    let refused = rate.take(9_002.0, QUOTA, KAFKAS, ms(20_000));
+    assert_eq!(rate.wait(QUOTA, KAFKA_WINDOWS, ms(11_000)), Duration::ZERO);
+    rate.record(1_000.0, KAFKA_WINDOWS, ms(20_000));
+    let refused = rate.take(9_002.0, QUOTA, KAFKA_WINDOWS, ms(20_000));
     assert_eq!(refused, Err(Duration::from_millis(2)));
-    let all = rate.take(9_000.0, QUOTA, KAFKAS, ms(20_000));
+    let all = rate.take(9_000.0, QUOTA, KAFKA_WINDOWS, ms(20_000));
     assert_eq!(all, Ok(()), "what was refused was not counted");
 }
 
 #[test]
 fn an_amount_above_all_windows_is_accepted_when_they_are_empty() {
     let mut rate = Rate::default();
-    assert_eq!(rate.take(30_000.0, QUOTA, KAFKAS, ms(0)), Ok(()));
-    let wait = rate.wait(QUOTA, KAFKAS, ms(0));
+    assert_eq!(rate.take(30_000.0, QUOTA, KAFKA_WINDOWS, ms(0)), Ok(()));
+    let wait = rate.wait(QUOTA, KAFKA_WINDOWS, ms(0));
     assert_eq!(wait, Duration::from_secs(20), "it is paid for behind");
-    assert!(rate.take(1.0, QUOTA, KAFKAS, ms(10_999)).is_err());
+    assert!(rate.take(1.0, QUOTA, KAFKA_WINDOWS, ms(10_999)).is_err());
 }
 
 #[test]
 fn a_tiny_quota_waits_for_ever_and_breaks_nothing() {
     let mut rate = Rate::default();
-    rate.record(1e9, KAFKAS, ms(0));
-    assert_eq!(rate.wait(f64::MIN_POSITIVE, KAFKAS, ms(0)), Duration::MAX);
+    rate.record(1e9, KAFKA_WINDOWS, ms(0));
+    assert_eq!(rate.wait(f64::MIN_POSITIVE, KAFKA_WINDOWS, ms(0)), Duration::MAX);
 }
 
 proptest! {
@@ -74,7 +74,7 @@ proptest! {
             prop_assert!(sum <= 30.0 * QUOTA + 2.0 * amount, "{sum} from {start} on");
         }
         let mean = used.len() as f64 * amount / 120.0;
-        let overdrawn = amount / KAFKAS.whole().as_secs_f64();
+        let overdrawn = amount / KAFKA_WINDOWS.whole().as_secs_f64();
         prop_assert!(mean <= QUOTA * 1.1 + overdrawn, "{mean} a second");
         // It also gets its full quota, unless it requests less.
         let requested = amount * 1000.0 / pause as f64;
@@ -84,7 +84,7 @@ proptest! {
 
 #[test]
 fn a_bucket_may_be_overdrawn_once_and_fills_again() {
-    let draw = |bucket, strict, at| Allowance::of(bucket, 2.0, KAFKAS, strict, ms(at));
+    let draw = |bucket, strict, at| Allowance::of(bucket, 2.0, KAFKA_WINDOWS, strict, ms(at));
     let mut first = draw(Bucket::default(), true, 0);
     assert!(first.take(22.0) && first.take(8.0), "11 seconds' worth");
     assert!(!first.take(1.0));
@@ -101,8 +101,8 @@ fn a_bucket_may_be_overdrawn_once_and_fills_again() {
 
 #[test]
 fn idle_clients_are_forgotten_and_their_number_is_bounded() {
-    let mut recent = Recent::<u32, u32>::new(Duration::from_secs(10), 100);
-    let count = |recent: &mut Recent<u32, u32>, key: u32, at| {
+    let mut recent = ExpiringMap::<u32, u32>::new(Duration::from_secs(10), 100);
+    let count = |recent: &mut ExpiringMap<u32, u32>, key: u32, at| {
         let value = recent.get(&key, ms(at));
         *value += 1;
         *value

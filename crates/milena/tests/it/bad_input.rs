@@ -16,7 +16,7 @@ use crate::node::{NodeDir, Node};
 use crate::wire::{RESPONSE_TIMEOUT, Outcome, Wire, api_versions};
 
 /// How long to wait for a request that may legitimately block, such as a JoinGroup.
-const A_MOMENT: Duration = Duration::from_millis(30);
+const SHORT_WAIT: Duration = Duration::from_millis(30);
 /// The node's memory limit after these tests, in MiB.
 const MEMORY_MIB_MAX: u64 = 200;
 
@@ -222,9 +222,9 @@ fn announced_lengths_reserve_nothing() {
                 let mut bad = body[..at].to_vec();
                 bad.extend_from_slice(huge);
                 bad.extend_from_slice(&body[at..]);
-                match sent(&address, &request(api, version, &bad), A_MOMENT) {
+                match sent(&address, &request(api, version, &bad), SHORT_WAIT) {
                     Outcome::Response(_) => responded += 1,
-                    Outcome::Nothing => waiting += 1,
+                    Outcome::TimedOut => waiting += 1,
                     Outcome::Closed => {}
                 }
                 cases += 1;
@@ -252,7 +252,7 @@ fn random_requests_break_nothing() {
                 let at = prng.below(body.len() as u64) as usize;
                 body[at] ^= 1 << prng.below(8);
             }
-            let outcome = sent(address, &request(api, version, &body), A_MOMENT);
+            let outcome = sent(address, &request(api, version, &body), SHORT_WAIT);
             responded += usize::from(matches!(outcome, Outcome::Response(_)));
             cases += 1;
         }

@@ -10,7 +10,7 @@ use milena_protocol::{CreateTopicsRequest, FindCoordinatorRequest, Str};
 use crate::cluster::{node_dir, static_voters, until};
 use crate::node::{NodeDir, Node};
 use crate::transactional::{
-    NEW, OLD, Producer, committed, wait_for_state, last_stable, offset_of_group, read,
+    TV2, TV1, Producer, committed, wait_for_state, last_stable, offset_of_group, read,
 };
 use crate::wire::Wire;
 
@@ -101,7 +101,7 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
     third.log_end("t");
     let address = |nodes: &BTreeMap<i32, Node>, id: i32| Wire::connect(&nodes[&id].address);
     let mut offset = 0;
-    for (name, versions) in [(old, OLD), (new, NEW)] {
+    for (name, versions) in [(old, TV1), (new, TV2)] {
         let wires = [address(&nodes, 3), address(&nodes, 2)];
         let mut producer = Producer::of(wires, name, group, versions, 60_000);
         for commits in [true, false, true] {
@@ -127,7 +127,7 @@ fn a_transaction_reaches_over_brokers_and_outlives_its_coordinator() {
     assert_eq!(read(&mut third, "t", 0).len(), 6);
     // The coordinator is killed during a transaction, which its successor completes.
     let wires = [address(&nodes, 3), address(&nodes, 2)];
-    let mut producer = Producer::of(wires, new, group, NEW, 60_000);
+    let mut producer = Producer::of(wires, new, group, TV2, 60_000);
     producer.sent("t", "outlived");
     nodes.remove(&2).expect("it runs").kill();
     let mut first = address(&nodes, 1);

@@ -16,13 +16,13 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Compression, Limits, NewRecord, batches};
 
 use crate::node::{NodeDir, Node};
-use crate::transactional::{NEW, Producer, state};
+use crate::transactional::{TV2, Producer, state};
 use crate::wire::Wire;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const NOW: i64 = 1_700_000_000_000;
-const EFFECT_WITHIN: Duration = Duration::from_secs(30);
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(30);
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
 /// The minimum segment size of a topic.
@@ -133,7 +133,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     for value in ["a", "b", "c", "d"] {
         round(&mut wire, "kept", 3, Some(value));
     }
-    node_dir.within(EFFECT_WITHIN, "the first rounds go", || {
+    node_dir.within(EFFECT_TIMEOUT, "the first rounds go", || {
         is_clean(&mut wire, "kept", 3, 3)
     });
     let expected = |range: std::ops::Range<i64>, value: &str| {
@@ -145,7 +145,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     // The last round is in the active segment. The previous round has the latest values in the older segments.
     assert_eq!(found, [expected(6..9, "c"), expected(9..12, "d")].concat());
     let checkpoint = node_dir.data().join("cleaner-offset-checkpoint");
-    node_dir.within(EFFECT_WITHIN, "the checkpoint", || {
+    node_dir.within(EFFECT_TIMEOUT, "the checkpoint", || {
         std::fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("kept 0 9\n"))
     });
     // The result survives a kill, and the next cleaning resumes from the checkpoint.
@@ -154,7 +154,7 @@ fn a_compacted_topic_keeps_the_newest_record_of_each_key() {
     let mut wire = Wire::connect(&node.address);
     assert_eq!(read_all(&mut wire, "kept"), found);
     round(&mut wire, "kept", 3, Some("e"));
-    node_dir.within(EFFECT_WITHIN, "the next round goes", || {
+    node_dir.within(EFFECT_TIMEOUT, "the next round goes", || {
         is_clean(&mut wire, "kept", 3, 4)
     });
     let refused = wire.produce("kept", keyed(&[(None, Some("x"))], NOW), -1);
@@ -185,7 +185,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
             round(&mut wire, topic, 2, Some("v"));
         }
     }
-    node_dir.within(EFFECT_WITHIN, "one is cleaned", || {
+    node_dir.within(EFFECT_TIMEOUT, "one is cleaned", || {
         is_clean(&mut wire, "other", 2, 2)
     });
     for topic in ["ratio", "young", "late"] {
@@ -198,7 +198,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
     ];
     for (topic, key, value) in changes {
         alter(&mut wire, TOPIC, topic, key, value);
-        node_dir.within(EFFECT_WITHIN, key, || is_clean(&mut wire, topic, 2, 2));
+        node_dir.within(EFFECT_TIMEOUT, key, || is_clean(&mut wire, topic, 2, 2));
     }
     // Tombstones are removed immediately with zero retention, and kept with a retention of one day.
     alter(&mut wire, TOPIC, "other", "delete.retention.ms", "0");
@@ -217,7 +217,7 @@ fn the_keys_of_a_topic_rule_its_compaction_as_they_change() {
         dead
     };
     assert_eq!(tombstones("ratio"), 1);
-    node_dir.within(EFFECT_WITHIN, "delete.retention.ms", || {
+    node_dir.within(EFFECT_TIMEOUT, "delete.retention.ms", || {
         tombstones("other") == 0
     });
     assert_eq!(tombstones("ratio"), 2);
@@ -254,7 +254,7 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         "log.cleaner.io.max.bytes.per.second",
         "1000000000",
     );
-    node_dir.within(EFFECT_WITHIN, "log.cleaner.io.max.bytes.per.second", || {
+    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.io.max.bytes.per.second", || {
         is_clean(&mut wire, "ruled", 20, 2)
     });
     // 43,690 slots of 24 bytes at a load factor of 0.0001 hold four keys.
@@ -267,13 +267,13 @@ fn the_keys_of_the_broker_rule_the_cleaner() {
         "log.cleaner.dedupe.buffer.size",
         "2097154",
     );
-    node_dir.within(EFFECT_WITHIN, "log.cleaner.dedupe.buffer.size", || {
+    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.dedupe.buffer.size", || {
         round(&mut wire, "ruled", 20, Some("w"));
         has_logged(8)
     });
     let before = node_dir.log().len();
     alter(&mut wire, BROKER, "", "log.cleaner.threads", "2");
-    node_dir.within(EFFECT_WITHIN, "log.cleaner.threads", || {
+    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.threads", || {
         round(&mut wire, "ruled", 20, Some("x"));
         // Two cleaner threads share the buffer.
         node_dir.log()[before..].contains(" keys=4 ")
@@ -296,7 +296,7 @@ fn several_cleaner_threads_compact_all_logs_and_stop_cleanly() {
         }
     }
     for topic in topics {
-        node_dir.within(EFFECT_WITHIN, topic, || is_clean(&mut wire, topic, 20, 5));
+        node_dir.within(EFFECT_TIMEOUT, topic, || is_clean(&mut wire, topic, 20, 5));
     }
     node.stop();
     let node = node_dir.start();
@@ -329,13 +329,13 @@ fn broker_defaults_apply_to_topics_without_overrides() {
     for _ in 0..4 {
         round(&mut wire, "old", 2, Some("v"));
     }
-    node_dir.within(EFFECT_WITHIN, "log.cleaner.backoff.ms", || {
+    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.backoff.ms", || {
         is_clean(&mut wire, "old", 2, 3)
     });
     assert_eq!(read_all(&mut wire, "plain").len(), 8);
     let key = "log.cleaner.min.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "0");
-    node_dir.within(EFFECT_WITHIN, key, || is_clean(&mut wire, "plain", 2, 3));
+    node_dir.within(EFFECT_TIMEOUT, key, || is_clean(&mut wire, "plain", 2, 3));
     // No log reaches the dirty ratio, but then the maximum compaction lag is exceeded.
     alter(
         &mut wire,
@@ -349,7 +349,7 @@ fn broker_defaults_apply_to_topics_without_overrides() {
     let before = read_all(&mut wire, "plain").len();
     let key = "log.cleaner.max.compaction.lag.ms";
     alter(&mut wire, BROKER, "", key, "1000");
-    node_dir.within(EFFECT_WITHIN, key, || {
+    node_dir.within(EFFECT_TIMEOUT, key, || {
         read_all(&mut wire, "plain").len() < before
     });
     let tombstones = |wire: &mut Wire| {
@@ -366,7 +366,7 @@ fn broker_defaults_apply_to_topics_without_overrides() {
     );
     round(&mut wire, "plain", 2, None);
     round(&mut wire, "plain", 1, None);
-    node_dir.within(EFFECT_WITHIN, "log.cleaner.delete.retention.ms", || {
+    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.delete.retention.ms", || {
         round(&mut wire, "plain", 1, Some("y"));
         tombstones(&mut wire) == 0
     });
@@ -390,7 +390,7 @@ fn a_small_buffer_takes_more_steps() {
     for _ in 0..3 {
         round(&mut wire, "read", 2, Some("v"));
     }
-    node_dir.within(EFFECT_WITHIN, "it is cleaned", || {
+    node_dir.within(EFFECT_TIMEOUT, "it is cleaned", || {
         is_clean(&mut wire, "read", 2, 2)
     });
     let few = steps(&node_dir);
@@ -400,7 +400,7 @@ fn a_small_buffer_takes_more_steps() {
         wire.produce("read", keyed(&[(Some("0"), Some("w"))], NOW), -1);
     }
     round(&mut wire, "read", 2, Some("w"));
-    node_dir.within(EFFECT_WITHIN, "log.cleaner.io.buffer.size", || {
+    node_dir.within(EFFECT_TIMEOUT, "log.cleaner.io.buffer.size", || {
         steps(&node_dir) > few
     });
 }
@@ -419,13 +419,13 @@ fn compact_and_delete_do_both() {
     for value in ["a", "b", "c"] {
         round(&mut wire, "both", 3, Some(value));
     }
-    node_dir.within(EFFECT_WITHIN, "it is compacted", || {
+    node_dir.within(EFFECT_TIMEOUT, "it is compacted", || {
         is_clean(&mut wire, "both", 3, 2)
     });
     assert_eq!(read_all(&mut wire, "both").len(), 6);
     // The records are years old.
     alter(&mut wire, TOPIC, "both", "retention.ms", "60000");
-    node_dir.within(EFFECT_WITHIN, "it is deleted", || {
+    node_dir.within(EFFECT_TIMEOUT, "it is deleted", || {
         log_start(&mut wire, "both") == wire.log_end("both")
     });
     // A topic can switch between the cleanup policies.
@@ -437,7 +437,7 @@ fn compact_and_delete_do_both() {
     assert_eq!(read_all(&mut wire, "both").len(), 9);
     alter(&mut wire, TOPIC, "both", "cleanup.policy", "compact");
     let end = wire.log_end("both");
-    node_dir.within(EFFECT_WITHIN, "it is compacted again", || {
+    node_dir.within(EFFECT_TIMEOUT, "it is compacted again", || {
         let found = read_all(&mut wire, "both");
         found.len() == 6 && found[0].0 == end - 6
     });
@@ -524,7 +524,7 @@ fn the_offsets_of_groups_stay_small() {
         .with("log.segment.delete.delay.ms", "100");
     let node = node_dir.start();
     let mut wire = with_coordinator(&node);
-    node_dir.within(EFFECT_WITHIN, "the first commit", || {
+    node_dir.within(EFFECT_TIMEOUT, "the first commit", || {
         commit(&mut wire, 0) == 0
     });
     let mut max_bytes = 0;
@@ -533,14 +533,14 @@ fn the_offsets_of_groups_stay_small() {
         max_bytes = max_bytes.max(bytes_of(&node_dir, OFFSETS));
     }
     // Only the active segment and one earlier commit remain.
-    node_dir.within(EFFECT_WITHIN, "it becomes small", || {
+    node_dir.within(EFFECT_TIMEOUT, "it becomes small", || {
         bytes_of(&node_dir, OFFSETS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });
     assert_eq!(committed(&mut wire), COMMITS);
     node.kill();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(EFFECT_WITHIN, "it is loaded", || {
+    node_dir.within(EFFECT_TIMEOUT, "it is loaded", || {
         committed(&mut wire) == COMMITS
     });
     println!(
@@ -562,19 +562,19 @@ fn the_states_of_transactions_stay_small() {
     Wire::connect(&node.address).create_topic("t", 1, &[]);
     // The name is the key of each of its records.
     let name: &str = "n".repeat(METADATA_BYTES).leak();
-    let mut producer = Producer::start(&node, name, NEW, 60_000);
+    let mut producer = Producer::start(&node, name, TV2, 60_000);
     let mut max_bytes = 0;
     for _ in 0..COUNT {
         producer.sent("t", "v");
         assert_eq!(producer.end(true), 0);
         max_bytes = max_bytes.max(bytes_of(&node_dir, TRANSACTIONS));
     }
-    node_dir.within(EFFECT_WITHIN, "it becomes small", || {
+    node_dir.within(EFFECT_TIMEOUT, "it becomes small", || {
         bytes_of(&node_dir, TRANSACTIONS) < SEGMENT_BYTES + 2 * METADATA_BYTES as u64
     });
     node.kill();
     let node = node_dir.start();
-    let mut next = Producer::start(&node, name, NEW, 60_000);
+    let mut next = Producer::start(&node, name, TV2, 60_000);
     assert_eq!((next.id, next.epoch), (producer.id, producer.epoch + 1));
     next.sent("t", "v");
     assert_eq!(state(&mut next.coordinator, name), "Ongoing");

@@ -17,7 +17,7 @@ use crate::wire::{Wire, batch};
 
 const TOPIC: i8 = 2;
 const NOW: i64 = 1_700_000_000_000;
-const EFFECT_WITHIN: Duration = Duration::from_secs(20);
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sets or deletes a topic config, and returns the error code.
 fn alter(wire: &mut Wire, topic: &str, key: &str, value: Option<&str>) -> i16 {
@@ -81,7 +81,7 @@ fn changed_configs_rule_the_next_produce() {
         0
     );
     let too_large = ErrorCode::MessageTooLarge.code();
-    node_dir.within(EFFECT_WITHIN, "max.message.bytes", || {
+    node_dir.within(EFFECT_TIMEOUT, "max.message.bytes", || {
         wire.produce("ruled", records.clone(), -1).error_code == too_large
     });
     assert_eq!(
@@ -89,7 +89,7 @@ fn changed_configs_rule_the_next_produce() {
         (Some("2000".into()), 1)
     );
     assert_eq!(alter(&mut wire, "ruled", "max.message.bytes", None), 0);
-    node_dir.within(EFFECT_WITHIN, "its default", || {
+    node_dir.within(EFFECT_TIMEOUT, "its default", || {
         wire.produce("ruled", records.clone(), -1).error_code == 0
     });
     assert_eq!(described(&mut wire, "ruled", "max.message.bytes").1, 5);
@@ -103,7 +103,7 @@ fn changed_configs_rule_the_next_produce() {
         ("uncompressed", Compression::None),
     ] {
         assert_eq!(alter(&mut wire, "ruled", "compression.type", Some(name)), 0);
-        node_dir.within(EFFECT_WITHIN, name, || {
+        node_dir.within(EFFECT_TIMEOUT, name, || {
             let response = wire.produce("ruled", records.clone(), -1);
             assert_eq!(response.error_code, 0);
             header_at(&mut wire, "ruled", response.base_offset).compression() == Ok(codec)
@@ -116,7 +116,7 @@ fn changed_configs_rule_the_next_produce() {
         alter(&mut wire, "ruled", "message.timestamp.type", stamped),
         0
     );
-    node_dir.within(EFFECT_WITHIN, "message.timestamp.type", || {
+    node_dir.within(EFFECT_TIMEOUT, "message.timestamp.type", || {
         let response = wire.produce("ruled", records.clone(), -1);
         let header = header_at(&mut wire, "ruled", response.base_offset);
         let by_log = header.timestamp_type() == TimestampType::LogAppendTime;
@@ -142,7 +142,7 @@ fn retention_deletes_what_is_too_old() {
     }
     assert_eq!(wire.list_offset("old", 0, -2).2, 0);
     assert_eq!(alter(&mut wire, "old", "retention.ms", Some("1000")), 0);
-    node_dir.within(EFFECT_WITHIN, "retention.ms", || {
+    node_dir.within(EFFECT_TIMEOUT, "retention.ms", || {
         wire.list_offset("old", 0, -2).2 == 3
     });
     assert_eq!(wire.log_end("old"), 3);
@@ -209,9 +209,9 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
 /// Entries with an operation and a value, and the error text that precedes the key's name, if it ends with that.
-type Refused = (&'static [(i8, Option<&'static str>)], &'static str);
+type InvalidCase = (&'static [(i8, Option<&'static str>)], &'static str);
 
-const REFUSED: [Refused; 4] = [
+const INVALID_CASES: [InvalidCase; 4] = [
     (&[(SET, None)], "Null value not supported for : "),
     (&[(APPEND, None)], "Null value not supported for : "),
     (
@@ -255,7 +255,7 @@ fn a_key_is_set_once_and_to_a_value() {
     wire.create_topic("c", 1, &[("retention.ms", "777")]);
     let invalid = ErrorCode::InvalidRequest.code();
     for (kind, name, key) in RESOURCES {
-        for (entries, expected) in REFUSED {
+        for (entries, expected) in INVALID_CASES {
             let config = |(operation, value): &(i8, Option<&str>)| AlterableConfig {
                 name: Str::copy(key),
                 config_operation: *operation,

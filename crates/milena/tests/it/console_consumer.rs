@@ -10,7 +10,7 @@ use milena_testkit::Process;
 use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn consumer(node: &Node, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
@@ -49,7 +49,7 @@ fn a_topic_partition_or_offset_that_is_not_there_is_named() {
         ),
     ];
     for (args, expected) in lines {
-        Process::start(&mut consumer(&node, args)).wait_for(expected, LIMIT);
+        Process::start(&mut consumer(&node, args)).wait_for(expected, TIMEOUT);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::node::{NodeDir, Node};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
-use crate::transactional::{OLD, Producer, batch_at, now_ms};
+use crate::transactional::{TV1, Producer, batch_at, now_ms};
 use crate::wire::{Wire, batch};
 
 #[derive(Debug)]
@@ -244,7 +244,7 @@ fn hanging_transactions_and_future_timestamps_are_found() {
     let (hour, now) = (3_600_000, now_ms());
     // Only the second transaction is known to a coordinator.
     for (name, topic, is_known) in [("hangs", "t", false), ("known", "open", true)] {
-        let mut producer = Producer::start(&node, name, OLD, 60_000);
+        let mut producer = Producer::start(&node, name, TV1, 60_000);
         if is_known {
             assert_eq!(producer.add(topic), 0);
         }

@@ -25,7 +25,7 @@ use crate::transactional::now_ms;
 use crate::wire::{Outcome, Wire, batch, produce};
 
 const BROKER: i8 = 4;
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const HOUR_MS: i64 = 3_600_000;
 
 fn metadata(wire: &mut Wire, topic: &str) -> MetadataResponse {
@@ -162,7 +162,7 @@ fn topics_come_and_go_only_where_that_is_allowed() {
     let node_dir = NodeDir::new().with("auto.create.topics.enable", "true");
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(SOON, "it is created", || {
+    node_dir.within(WAIT_TIMEOUT, "it is created", || {
         metadata(&mut wire, "wanted").topics[0].error_code == 0
     });
 }
@@ -181,7 +181,7 @@ fn clients_receive_the_advertised_address_and_rack() {
     let node = node_dir.start();
     assert_eq!(node.address, "kafka.example:19092");
     let mut wire = Wire::connect(&local);
-    node_dir.within(SOON, "it registers", || {
+    node_dir.within(WAIT_TIMEOUT, "it registers", || {
         let response = metadata(&mut wire, "any");
         response.brokers.first().is_some_and(|broker| {
             let rack = broker.rack.as_ref().map(|rack| rack.to_string());
@@ -199,23 +199,23 @@ fn an_address_has_as_many_connections_as_it_may() {
     let mut second = Wire::connect(&node.address);
     assert!(first.is_served() && second.is_served());
     let mut third = Wire::connect(&node.address);
-    assert_eq!(third.outcome(SOON), Outcome::Closed);
+    assert_eq!(third.outcome(WAIT_TIMEOUT), Outcome::Closed);
     let exception = Some("127.0.0.1:3");
     let key = "max.connections.per.ip.overrides";
     assert_eq!(first.alter_config(BROKER, "1", key, exception).0, 0);
     let mut more = None;
-    node_dir.within(SOON, "the exception holds", || {
+    node_dir.within(WAIT_TIMEOUT, "the exception holds", || {
         let mut wire = Wire::connect(&node.address);
         let taken =
-            wire.outcome(Duration::from_millis(100)) == Outcome::Nothing && wire.is_served();
+            wire.outcome(Duration::from_millis(100)) == Outcome::TimedOut && wire.is_served();
         more = taken.then_some(wire);
         taken
     });
-    assert_eq!(Wire::connect(&node.address).outcome(SOON), Outcome::Closed);
+    assert_eq!(Wire::connect(&node.address).outcome(WAIT_TIMEOUT), Outcome::Closed);
     drop(more);
-    node_dir.within(SOON, "a place is given back", || {
+    node_dir.within(WAIT_TIMEOUT, "a place is given back", || {
         let mut wire = Wire::connect(&node.address);
-        wire.outcome(Duration::from_millis(100)) == Outcome::Nothing
+        wire.outcome(Duration::from_millis(100)) == Outcome::TimedOut
     });
     drop(node);
 }
@@ -236,7 +236,7 @@ fn connections_beyond_the_limit_wait_for_a_place() {
     assert!(first.is_served() && second.is_served());
     let mut third = Wire::connect(&node.address);
     let within = Duration::from_millis(300);
-    assert_eq!(third.outcome(within), Outcome::Nothing);
+    assert_eq!(third.outcome(within), Outcome::TimedOut);
     drop(first);
     assert!(third.is_served());
 }
@@ -250,9 +250,9 @@ fn the_only_listener_has_the_limit_too() {
     let mut second = Wire::connect(&node.address);
     second.send(&MetadataRequest::default(), 12);
     let within = Duration::from_millis(300);
-    assert_eq!(second.outcome(within), Outcome::Nothing);
+    assert_eq!(second.outcome(within), Outcome::TimedOut);
     drop(first);
-    assert!(matches!(second.outcome(SOON), Outcome::Response(_)));
+    assert!(matches!(second.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
 }
 
 /// A client that sends only the length of a large request blocks other large requests, but nothing else.
@@ -271,7 +271,7 @@ fn requests_under_way_take_no_more_memory_than_they_may() {
         let mut wire = Wire::connect(&node.address);
         wire.send(&request, 9);
         let outcome = wire.outcome(Duration::from_millis(300));
-        (outcome == Outcome::Nothing).then_some(wire)
+        (outcome == Outcome::TimedOut).then_some(wire)
     });
     assert!(Wire::connect(&node.address).is_served());
     let mut small = Wire::connect(&node.address);
@@ -279,9 +279,9 @@ fn requests_under_way_take_no_more_memory_than_they_may() {
         &produce("t", batch(&[&[b'x'; 10_000]], now_ms(), Codec::NONE), 1),
         9,
     );
-    assert!(matches!(small.outcome(SOON), Outcome::Response(_)));
+    assert!(matches!(small.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
     drop(silent);
-    assert!(matches!(waiting.outcome(SOON), Outcome::Response(_)));
+    assert!(matches!(waiting.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
     node.stop();
 }
 
@@ -291,7 +291,7 @@ fn a_silent_connection_is_closed() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     assert!(wire.is_served());
-    assert_eq!(wire.outcome(SOON), Outcome::Closed);
+    assert_eq!(wire.outcome(WAIT_TIMEOUT), Outcome::Closed);
 }
 
 /// Broker keys are the defaults for topics, and topic configs override them.
@@ -421,11 +421,11 @@ fn retention_looks_at_size_and_age() {
             assert_eq!(wire.produce(topic, large(now_ms()), -1).error_code, 0);
         }
     }
-    node_dir.within(SOON, "the first segments go", || {
+    node_dir.within(WAIT_TIMEOUT, "the first segments go", || {
         wire.list_offset("sized", 0, -2).2 == 2
     });
     assert_eq!(wire.list_offset("kept", 0, -2).2, 0);
-    node_dir.within(SOON, "their files go too", || {
+    node_dir.within(WAIT_TIMEOUT, "their files go too", || {
         files(&node_dir.data().join("sized-0"), ".deleted").is_empty()
     });
     drop(node);
@@ -445,7 +445,7 @@ fn retention_looks_at_size_and_age() {
     node.stop();
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    node_dir.within(SOON, "what is old goes", || {
+    node_dir.within(WAIT_TIMEOUT, "what is old goes", || {
         wire.list_offset("aged", 0, -2).2 == 2
     });
 }
@@ -485,10 +485,10 @@ fn files_of_deleted_segments_stay_for_a_while() {
         .with("log.retention.ms", "-1");
     let node = node_dir.start();
     let dir = |topic: &str| node_dir.data().join(format!("{topic}-0"));
-    node_dir.within(SOON, "two segments of each are renamed", || {
+    node_dir.within(WAIT_TIMEOUT, "two segments of each are renamed", || {
         files(&dir("late"), ".log.deleted").len() == 2
     });
-    node_dir.within(SOON, "the files are removed", || {
+    node_dir.within(WAIT_TIMEOUT, "the files are removed", || {
         let (log, deleted) = (files(&dir("soon"), ".log"), files(&dir("soon"), ".deleted"));
         log.len() == 1 && deleted.is_empty()
     });
@@ -582,7 +582,7 @@ fn the_metadata_log_rolls_and_is_summed_up_by_size() {
         wire.create_topic(&format!("topic-{index}"), 1, &[]);
     }
     let dir = node_dir.data().join("__cluster_metadata-0");
-    node_dir.within(SOON, "there are snapshots", || {
+    node_dir.within(WAIT_TIMEOUT, "there are snapshots", || {
         // The first snapshot is the bootstrap snapshot.
         files(&dir, ".checkpoint").iter().any(|(path, _)| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();

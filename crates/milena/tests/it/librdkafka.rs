@@ -12,7 +12,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedPr
 use crate::node::{NodeDir, Node};
 use crate::wire::Wire;
 
-const WITHIN: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn client(node: &Node) -> ClientConfig {
     let mut config = ClientConfig::new();
@@ -57,7 +57,7 @@ fn consumer(node: &Node, group: &str, topics: &[&str]) -> BaseConsumer {
 
 /// Returns the topic and number of the next `count` records, checking their keys, values and headers.
 fn read(consumer: &BaseConsumer, count: usize) -> Vec<(String, usize)> {
-    let deadline = Instant::now() + WITHIN;
+    let deadline = Instant::now() + TIMEOUT;
     let mut found = Vec::new();
     while found.len() < count {
         assert!(Instant::now() < deadline, "{} of {count} came", found.len());
@@ -84,7 +84,7 @@ fn read(consumer: &BaseConsumer, count: usize) -> Vec<(String, usize)> {
 
 #[test]
 fn every_codec_goes_through_an_idempotent_producer_and_a_group() {
-    const EACH: usize = 500;
+    const RECORDS_PER_CODEC: usize = 500;
     let node_dir = NodeDir::new();
     let node = node_dir.start();
     let codecs = ["none", "gzip", "snappy", "lz4"];
@@ -96,34 +96,34 @@ fn every_codec_goes_through_an_idempotent_producer_and_a_group() {
             .set("compression.codec", codec)
             .set("linger.ms", "5");
         let producer = producer(&config);
-        for number in 0..EACH {
+        for number in 0..RECORDS_PER_CODEC {
             send(&producer, codec, number);
         }
-        producer.flush(WITHIN).expect("all are acknowledged");
+        producer.flush(TIMEOUT).expect("all are acknowledged");
     }
     // The first member consumes and commits some records, and the next continues from there.
     let first = consumer(&node, "readers", &codecs);
-    let mut found = read(&first, EACH);
+    let mut found = read(&first, RECORDS_PER_CODEC);
     first
         .commit_consumer_state(CommitMode::Sync)
         .expect("committed");
     drop(first);
     let second = consumer(&node, "readers", &codecs);
-    found.extend(read(&second, (codecs.len() - 1) * EACH));
+    found.extend(read(&second, (codecs.len() - 1) * RECORDS_PER_CODEC));
     let mut by_topic: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for (topic, number) in found {
         by_topic.entry(topic).or_default().push(number);
     }
     for codec in codecs {
         assert!(
-            by_topic[codec].iter().copied().eq(0..EACH),
+            by_topic[codec].iter().copied().eq(0..RECORDS_PER_CODEC),
             "{codec}: {:?}",
             by_topic[codec]
         );
     }
     println!(
         "librdkafka: {} records in {} codecs, in order, once",
-        codecs.len() * EACH,
+        codecs.len() * RECORDS_PER_CODEC,
         codecs.len()
     );
 }
@@ -138,27 +138,27 @@ fn transactions_are_seen_whole_or_not_at_all_and_a_zombie_is_fenced() {
     let mut config = client(&node);
     config.set("transactional.id", "writer");
     let writer = producer(&config);
-    writer.init_transactions(WITHIN).expect("it has an epoch");
+    writer.init_transactions(TIMEOUT).expect("it has an epoch");
     for round in 0..6 {
         writer.begin_transaction().expect("it begins");
         for number in 0..10 {
             send(&writer, "ledger", round * 10 + number);
         }
         match round % 2 {
-            0 => writer.commit_transaction(WITHIN).expect("committed"),
-            _ => writer.abort_transaction(WITHIN).expect("aborted"),
+            0 => writer.commit_transaction(TIMEOUT).expect("committed"),
+            _ => writer.abort_transaction(TIMEOUT).expect("aborted"),
         }
     }
     writer.begin_transaction().expect("it begins");
     send(&writer, "ledger", 60);
     let newer = producer(&config);
     newer
-        .init_transactions(WITHIN)
+        .init_transactions(TIMEOUT)
         .expect("it has a newer epoch");
-    writer.commit_transaction(WITHIN).expect_err("it is fenced");
+    writer.commit_transaction(TIMEOUT).expect_err("it is fenced");
     newer.begin_transaction().expect("it begins");
     send(&newer, "ledger", 70);
-    newer.commit_transaction(WITHIN).expect("committed");
+    newer.commit_transaction(TIMEOUT).expect("committed");
     let reader = consumer(&node, "auditors", &["ledger"]);
     let found = read(&reader, 31).into_iter().map(|(_, number)| number);
     let committed = (0..60).filter(|number| number / 10 % 2 == 0).chain([70]);

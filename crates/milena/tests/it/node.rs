@@ -182,11 +182,11 @@ impl NodeDir {
     }
 
     /// Starts the node. It may need others before it serves.
-    pub fn spawn(&self) -> Starting<'_> {
+    pub fn spawn(&self) -> StartingNode<'_> {
         self.launch(self.command())
     }
 
-    fn launch(&self, mut command: Command) -> Starting<'_> {
+    fn launch(&self, mut command: Command) -> StartingNode<'_> {
         let mut child = command.spawn().expect("the node is started");
         let stdout = child.stdout.take().expect("it is piped");
         let (sender, receiver) = channel();
@@ -200,7 +200,7 @@ impl NodeDir {
             child,
             _dir: self.dir.clone(),
         };
-        Starting {
+        StartingNode {
             node_dir: self,
             node,
             line: receiver,
@@ -258,13 +258,13 @@ impl Drop for NodeDir {
 }
 
 /// A node that was started and may not serve yet.
-pub struct Starting<'a> {
+pub struct StartingNode<'a> {
     node_dir: &'a NodeDir,
     node: Node,
     line: Receiver<String>,
 }
 
-impl Starting<'_> {
+impl StartingNode<'_> {
     pub fn wait_ready(mut self) -> Node {
         let line = self.line.recv_timeout(TIMEOUT).unwrap_or_default();
         let address = line

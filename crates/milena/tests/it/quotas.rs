@@ -32,11 +32,11 @@ fn set(wire: &mut Wire, kind: &str, name: Option<&str>, key: &str, value: f64, v
 }
 
 /// Type, match type, and name of a filter's component.
-type Part<'a> = (&'a str, i8, Option<&'a str>);
+type FilterComponent<'a> = (&'a str, i8, Option<&'a str>);
 
 /// Returns `type=name key=value` for each match, or the error code.
-fn quotas(wire: &mut Wire, filter: &[Part], strict: bool) -> String {
-    let component = |(kind, match_type, name): &Part| ComponentData {
+fn quotas(wire: &mut Wire, filter: &[FilterComponent], strict: bool) -> String {
+    let component = |(kind, match_type, name): &FilterComponent| ComponentData {
         entity_type: Str::copy(kind),
         match_type: *match_type,
         r#match: name.map(Str::copy),
@@ -71,9 +71,9 @@ fn quotas(wire: &mut Wire, filter: &[Part], strict: bool) -> String {
 }
 
 /// A user, an error code, and mechanisms with iterations.
-type Described = (String, i16, Vec<(i8, i32)>);
+type UserCredentials = (String, i16, Vec<(i8, i32)>);
 
-fn scram(wire: &mut Wire, users: Option<&[&str]>) -> Vec<Described> {
+fn scram(wire: &mut Wire, users: Option<&[&str]>) -> Vec<UserCredentials> {
     let name = |name: &&str| UserName {
         name: Str::copy(name),
     };
@@ -115,7 +115,7 @@ fn quotas_are_kept_and_described() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     let all = "client-id=c1 consumer_byte_rate=2048; user=<default> request_percentage=12.5; user=alice producer_byte_rate=1024";
-    let cases: [(&[Part], bool, &str); 9] = [
+    let cases: [(&[FilterComponent], bool, &str); 9] = [
         (&[], false, all),
         (&[], true, ""),
         (

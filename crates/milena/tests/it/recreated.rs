@@ -16,7 +16,7 @@ use crate::wire::{Wire, batch};
 const TOPIC: &str = "again";
 const NOW: i64 = 1_700_000_000_000;
 const EARLIEST: i64 = -2;
-const STARTS: &str = "log-start-offset-checkpoint";
+const START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 
 fn write(wire: &mut Wire, count: i64) {
     for index in 0..count {
@@ -65,7 +65,7 @@ fn a_kill_soon_after_a_topic_is_recreated_loses_no_records() {
     wire.create_topic(TOPIC, 1, &[]);
     write(&mut wire, 10);
     trim(&mut wire, 6);
-    let starts = node_dir.data().join(STARTS);
+    let starts = node_dir.data().join(START_CHECKPOINT);
     node_dir.within(TIMEOUT, "the start is noted", || {
         fs::read_to_string(&starts).is_ok_and(|text| text.contains("again 0 6"))
     });

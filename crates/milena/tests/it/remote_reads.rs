@@ -15,7 +15,7 @@ use crate::node::{NodeDir, Node};
 use crate::replication::cluster::Cluster;
 use crate::replication::network::Network;
 use crate::tools::tool;
-use crate::transactional::{NEW, Producer, READ_COMMITTED, fetch_request, now_ms, read, values};
+use crate::transactional::{TV2, Producer, READ_COMMITTED, fetch_request, now_ms, read, values};
 use crate::wire::{Wire, batch};
 use crate::{log_dirs, metrics};
 
@@ -244,7 +244,7 @@ fn a_broker_without_remote_storage_refuses_remote_reads_and_loses_nothing() {
 fn aborted_records_are_hidden_wherever_their_marker_is() {
     let node_dir = tiered(NodeDir::new());
     let (node, mut wire) = start(&node_dir);
-    let mut producer = Producer::start(&node, "writer", NEW, 60_000);
+    let mut producer = Producer::start(&node, "writer", TV2, 60_000);
     let mut committed = Vec::new();
     for transaction in 0..6 {
         let is_committed = transaction % 2 == 0;

@@ -22,7 +22,7 @@ use crate::replication::cluster::{Client, Cluster};
 use crate::replication::network::Network;
 use crate::tools::tool;
 use crate::transactional::{
-    NEW, Producer, READ_COMMITTED, fetch_request, last_stable, now_ms, offset_of_group, values,
+    TV2, Producer, READ_COMMITTED, fetch_request, last_stable, now_ms, offset_of_group, values,
 };
 use crate::wire::Wire;
 
@@ -396,12 +396,12 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("tiered", 1, &TIERED);
-    let mut first = Producer::start(&node, "first", NEW, 60_000);
+    let mut first = Producer::start(&node, "first", TV2, 60_000);
     first.sent("tiered", "committed");
     assert_eq!(first.end(true), 0);
     (0..10).for_each(|number| first.sent("tiered", &value(number)));
     // This transaction holds the last stable offset below the first one's marker.
-    let mut second = Producer::start(&node, "second", NEW, 60_000);
+    let mut second = Producer::start(&node, "second", TV2, 60_000);
     second.sent("tiered", "open");
     assert_eq!(first.end(true), 0);
     until("uploads", || {
@@ -418,7 +418,7 @@ fn a_transaction_whose_marker_was_not_uploaded_is_aborted() {
     assert_eq!(committed, ["committed"]);
     assert_eq!(all[&2], value(0));
     assert_eq!(last_stable(&mut wire, "tiered"), wire.log_end("tiered"));
-    assert!(Producer::start(&node, "first", NEW, 60_000).id > second.id);
+    assert!(Producer::start(&node, "first", TV2, 60_000).id > second.id);
 }
 
 #[test]

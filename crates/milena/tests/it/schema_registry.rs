@@ -23,7 +23,7 @@ use crate::wire::Wire;
 /// `admin:admin-pw`, `bob:bob-pw` and `bob:wrong`.
 const ADMIN: &str = "Authorization: Basic YWRtaW46YWRtaW4tcHc=\r\n";
 const BOB: &str = "Authorization: Basic Ym9iOmJvYi1wdw==\r\n";
-const WRONG: &str = "Authorization: Basic Ym9iOndyb25n\r\n";
+const WRONG_PASSWORD: &str = "Authorization: Basic Ym9iOndyb25n\r\n";
 
 pub fn with_registry(node_dir: NodeDir, port: u16) -> NodeDir {
     node_dir.with("schema.registry.listener", &format!("127.0.0.1:{port}"))
@@ -186,7 +186,7 @@ fn users_need_the_acls_of_the_subjects_topic() {
         )
         .with("super.users", "User:ANONYMOUS;User:admin");
     let node = node_dir.start();
-    for login in ["", WRONG] {
+    for login in ["", WRONG_PASSWORD] {
         assert_eq!(call(port, "GET /subjects", login, "")["error_code"], 401);
     }
     assert_eq!(register(port, "secret-value", ADMIN, "a")["id"], 1);
@@ -471,9 +471,9 @@ fn it_exports_metrics_and_lists_unparsable_versions_at_startup() {
 }
 
 /// Kills a process on drop.
-struct Running(std::process::Child);
+struct KillOnDrop(std::process::Child);
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -494,7 +494,7 @@ fn a_separate_registry_is_the_writer_until_it_ends() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));
     command.args(["schema-registry", "--bootstrap-server", &node.address]);
     command.args(["--listener", &format!("127.0.0.1:{alone}")]);
-    let separate = Running(command.stdout(Stdio::null()).spawn().expect("it starts"));
+    let separate = KillOnDrop(command.stdout(Stdio::null()).spawn().expect("it starts"));
     until("it listens", || http(alone, "GET /", "", ""));
     assert_eq!(register(alone, "first", "", "a")["id"], 1);
     assert_eq!(register(inside, "second", "", "b")["id"], 2);

@@ -141,7 +141,7 @@ fn output_need_not_be_read_to_the_end() {
 }
 
 /// A command line up to the cursor, and its completions. They are empty if the shell should complete file names.
-const COMPLETED: &[(&str, &str)] = &[
+const COMPLETIONS: &[(&str, &str)] = &[
     ("kafka-topics.sh --cr", "--create"),
     (
         "./kafka-topics.sh --bootstrap-server localhost:9092 --li",
@@ -176,12 +176,12 @@ done"#;
         .spawn()
         .expect("bash is there, the scripts need it");
     let mut typed = child.stdin.take().expect("it is piped");
-    for (line, _) in COMPLETED {
+    for (line, _) in COMPLETIONS {
         writeln!(typed, "{line}").expect("bash reads");
     }
     drop(typed);
     let output = child.wait_with_output().expect("it is our child");
     let completed = String::from_utf8(output.stdout).expect("text");
-    let expected: Vec<&str> = COMPLETED.iter().map(|(_, words)| *words).collect();
+    let expected: Vec<&str> = COMPLETIONS.iter().map(|(_, words)| *words).collect();
     assert_eq!(completed.lines().collect::<Vec<_>>(), expected);
 }

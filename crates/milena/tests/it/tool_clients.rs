@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 use crate::node::{NodeDir, Node};
 use crate::tools::tool;
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn create(node: &Node, topic: &str, partitions: &str) {
     let args = ["--create", "--topic", topic, "--partitions", partitions];
@@ -47,11 +47,11 @@ fn partitions_move_between_members_that_the_coordinator_assigns() {
     let config = NamedTempFile::new().expect("a temporary file");
     std::fs::write(&config, "fetch.max.wait.ms=600000\n").expect("it is written");
     let mut first = member(&node, config.path());
-    first.wait_for("partitions_assigned", LIMIT);
+    first.wait_for("partitions_assigned", TIMEOUT);
     send(&node, "shared", "100");
     let mut second = member(&node, config.path());
-    second.wait_for("partitions_assigned", LIMIT);
-    first.wait_for("partitions_revoked", LIMIT);
+    second.wait_for("partitions_assigned", TIMEOUT);
+    first.wait_for("partitions_revoked", TIMEOUT);
     send(&node, "shared", "100");
     let read = |members: &[&Process]| {
         let counts = |process: &&Process| {
@@ -67,11 +67,11 @@ fn partitions_move_between_members_that_the_coordinator_assigns() {
         };
         members.iter().map(counts).sum::<u32>()
     };
-    node_dir.within(LIMIT, "all is read", || read(&[&first, &second]) >= 200);
-    assert!(second.stop(LIMIT).success(), "{}", second.output());
+    node_dir.within(TIMEOUT, "all is read", || read(&[&first, &second]) >= 200);
+    assert!(second.stop(TIMEOUT).success(), "{}", second.output());
     let assigned = || first.output().matches("partitions_assigned").count();
-    node_dir.within(LIMIT, "one has all again", || assigned() >= 2);
-    assert!(first.stop(LIMIT).success(), "{}", first.output());
+    node_dir.within(TIMEOUT, "one has all again", || assigned() >= 2);
+    assert!(first.stop(TIMEOUT).success(), "{}", first.output());
     assert_eq!(read(&[&first, &second]), 200, "nothing is read twice");
     let all = format!("{}{}", first.output(), second.output());
     assert!(!all.contains("\"success\":false"), "{all}");
@@ -153,7 +153,7 @@ fn deleting_a_non_empty_group_exits_with_1() {
             .args(["kafka-verifiable-consumer", "--topic", "read"])
             .args(["--group-id", "live", "--bootstrap-server", &node.address]),
     );
-    member.wait_for("\"success\":true", LIMIT);
+    member.wait_for("\"success\":true", TIMEOUT);
     let delete = ["--delete", "--group", "live"];
     let (status, stdout, _) = tool(&node, "kafka-consumer-groups", &delete);
     assert_eq!(status, 1, "{stdout}");
@@ -210,7 +210,7 @@ fn replicas_are_compared_until_the_tool_is_stopped() {
     );
     tool.wait_for(
         "max lag is 0 for partition copies-0 at offset 10 among 1 partitions",
-        LIMIT,
+        TIMEOUT,
     );
     tool.kill();
 }

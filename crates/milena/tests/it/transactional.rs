@@ -24,15 +24,15 @@ use milena_records::{BatchBuilder, Codec, NewRecord, batches};
 use crate::node::Node;
 use crate::wire::{Wire, produce};
 
-pub const IN_TIME: Duration = Duration::from_secs(20);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 pub const READ_COMMITTED: i8 = 1;
 /// The Produce and EndTxn versions of clients with and without full KIP-890 support.
-pub const NEW: (i16, i16) = (12, 5);
-pub const OLD: (i16, i16) = (9, 3);
+pub const TV2: (i16, i16) = (12, 5);
+pub const TV1: (i16, i16) = (9, 3);
 
 /// Retries until `attempt` returns a value.
 pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + IN_TIME;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         if let Some(done) = attempt() {
             return done;
@@ -118,7 +118,7 @@ impl Producer {
     }
 
     pub fn is_new(&self) -> bool {
-        self.versions == NEW
+        self.versions == TV2
     }
 
     pub fn add(&mut self, topic: &str) -> i16 {

@@ -26,7 +26,7 @@ fn soon_back() -> NodeDir {
 
 #[test]
 fn readers_of_committed_records_see_transactions_whole_or_not_at_all() {
-    for versions in [OLD, NEW] {
+    for versions in [TV1, TV2] {
         let node_dir = soon_back();
         let node = node_dir.start();
         let mut wire = Wire::connect(&node.address);
@@ -79,7 +79,7 @@ fn a_fenced_producer_can_do_nothing() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    for (name, versions) in [("old", OLD), ("new", NEW)] {
+    for (name, versions) in [("old", TV1), ("new", TV2)] {
         let mut first = Producer::start(&node, name, versions, 60_000);
         first.sent("t", "lost");
         let mut second = Producer::start(&node, name, versions, 60_000);
@@ -97,7 +97,7 @@ fn a_fenced_producer_can_do_nothing() {
     }
     assert_eq!(committed(&mut wire, "t"), ["old", "new"]);
     // A delayed EndTxn of the previous transaction does not affect the next.
-    let mut producer = Producer::start(&node, "late", NEW, 60_000);
+    let mut producer = Producer::start(&node, "late", TV2, 60_000);
     producer.sent("t", "one");
     let late = EndTxnRequest {
         transactional_id: "late".into(),
@@ -122,7 +122,7 @@ fn a_batch_outside_of_its_transaction_is_refused() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    let mut old = Producer::start(&node, "old", OLD, 60_000);
+    let mut old = Producer::start(&node, "old", TV1, 60_000);
     let refused = old.send("t", "not added");
     assert_eq!(refused.error_code, ErrorCode::InvalidTxnState.code());
     assert_eq!(refused.base_offset, -1);
@@ -143,7 +143,7 @@ fn a_batch_outside_of_its_transaction_is_refused() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.log_end("t");
-    let mut old = Producer::start(&node, "old", OLD, 60_000);
+    let mut old = Producer::start(&node, "old", TV1, 60_000);
     assert_eq!(old.send("t", "hanging").error_code, 0);
     assert_eq!((last_stable(&mut wire, "t"), wire.log_end("t")), (0, 1));
     let hanging = DescribeProducersRequest {
@@ -172,7 +172,7 @@ fn a_decided_transaction_is_completed_after_a_crash() {
             wire.create_topic("t", 1, &[]);
         }
         wire.log_end("t");
-        let mut producer = Producer::start(&node, name, NEW, 60_000);
+        let mut producer = Producer::start(&node, name, TV2, 60_000);
         producer.sent("t", name);
         assert_eq!(producer.end(committed_before), 0);
         let state = if committed_before {
@@ -228,7 +228,7 @@ fn an_open_transaction_ends_after_its_timeout() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    let mut producer = Producer::start(&node, "slow", NEW, 300);
+    let mut producer = Producer::start(&node, "slow", TV2, 300);
     let too_long = wire.call(&init_request("slow", 30_001), 5);
     assert_eq!(
         too_long.error_code,
@@ -254,14 +254,14 @@ fn an_unused_transactional_id_is_forgotten() {
         );
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
-    let producer = Producer::start(&node, "once", NEW, 60_000);
+    let producer = Producer::start(&node, "once", TV2, 60_000);
     wait_for_state(&mut wire, "once", "Some(TransactionalIdNotFound)");
     let all = ListTransactionsRequest {
         duration_filter: -1,
         ..Default::default()
     };
     assert_eq!(wire.call(&all, 1).transaction_states, []);
-    let again = Producer::start(&node, "once", NEW, 60_000);
+    let again = Producer::start(&node, "once", TV2, 60_000);
     assert!((again.id, again.epoch) != (producer.id, producer.epoch));
     println!("transactions: 1 id forgotten");
 }
@@ -272,9 +272,9 @@ fn a_hanging_transaction_is_found_and_aborted_by_the_tool() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    let mut hangs = Producer::start(&node, "hangs", OLD, 60_000);
+    let mut hangs = Producer::start(&node, "hangs", TV1, 60_000);
     assert_eq!(hangs.send("t", "nobody ends this").error_code, 0);
-    let mut open = Producer::start(&node, "open", NEW, 60_000);
+    let mut open = Producer::start(&node, "open", TV2, 60_000);
     open.sent("t", "somebody ends this");
     let run = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
@@ -362,10 +362,10 @@ fn a_silent_producer_is_forgotten_but_not_with_an_open_transaction() {
     let node = node_dir.start();
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[]);
-    let mut silent = Producer::start(&node, "silent", NEW, 60_000);
+    let mut silent = Producer::start(&node, "silent", TV2, 60_000);
     silent.sent("t", "ended");
     assert_eq!(silent.end(true), 0);
-    let mut open = Producer::start(&node, "open", NEW, 60_000);
+    let mut open = Producer::start(&node, "open", TV2, 60_000);
     open.sent("t", "open");
     eventually("one is forgotten", || {
         (known(&mut wire, "t") == [open.id]).then_some(())
@@ -388,7 +388,7 @@ fn a_transaction_of_two_phases_has_no_timeout() {
         .with("unstable.api.versions.enable", "true")
         .with("transaction.two.phase.commit.enable", "true");
     let node = node_dir.start();
-    let mut producer = Producer::start(&node, "two-phases", NEW, 60_000);
+    let mut producer = Producer::start(&node, "two-phases", TV2, 60_000);
     let mut init = |enable2_pc| {
         let request = InitProducerIdRequest {
             transactional_id: Some("two-phases".into()),

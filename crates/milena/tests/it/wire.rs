@@ -31,7 +31,7 @@ pub enum Outcome {
     Response(Bytes),
     Closed,
     /// Neither a response nor a close before the timeout.
-    Nothing,
+    TimedOut,
 }
 
 pub struct Wire {
@@ -114,7 +114,7 @@ impl Wire {
         self.write_all(&bytes).ok()?;
         match self.outcome(self.time_limit) {
             Outcome::Response(frame) => call::decode::<R>(frame, version).ok(),
-            Outcome::Closed | Outcome::Nothing => None,
+            Outcome::Closed | Outcome::TimedOut => None,
         }
     }
 
@@ -295,7 +295,7 @@ impl Wire {
 
 fn ended(error: &io::Error) -> Outcome {
     match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Outcome::Nothing,
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => Outcome::TimedOut,
         _ => Outcome::Closed,
     }
 }

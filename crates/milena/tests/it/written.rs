@@ -19,12 +19,12 @@ use crate::node::NodeDir;
 use crate::transactional::now_ms;
 use crate::wire::{Wire, batch};
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const GROUP: i8 = 32;
 /// The checkpoint files for the recovery point, the high watermark and the log start offset.
 const RECOVERY: &str = "recovery-point-offset-checkpoint";
 const WATERMARKS: &str = "replication-offset-checkpoint";
-const STARTS: &str = "log-start-offset-checkpoint";
+const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
 /// The checkpointed offset of a topic's partition 0, or 0 if it has none.
 fn noted(node_dir: &NodeDir, file: &str, topic: &str) -> i64 {
@@ -50,14 +50,14 @@ fn checkpoints_are_written_at_the_configured_intervals() {
     let mut wire = Wire::connect(&node.address);
     wire.create_topic("t", 1, &[("internal.segment.bytes", "100")]);
     let mut sent = 0;
-    node_dir.within(SOON, "ten high watermarks", || {
+    node_dir.within(WAIT_TIMEOUT, "ten high watermarks", || {
         if noted(&node_dir, WATERMARKS, "t") == sent {
             send(&mut wire, "t");
             sent += 1;
         }
         sent > 10
     });
-    node_dir.within(SOON, "what closed segments have is safe", || {
+    node_dir.within(WAIT_TIMEOUT, "what closed segments have is safe", || {
         noted(&node_dir, RECOVERY, "t") > 8
     });
     let request = DeleteRecordsRequest {
@@ -71,7 +71,7 @@ fn checkpoints_are_written_at_the_configured_intervals() {
         timeout_ms: 10_000,
     };
     assert_eq!(wire.call(&request, 2).topics[0].partitions[0].error_code, 0);
-    node_dir.within(SOON, "the start", || noted(&node_dir, STARTS, "t") == 3);
+    node_dir.within(WAIT_TIMEOUT, "the start", || noted(&node_dir, LOG_STARTS, "t") == 3);
 }
 
 /// By default, snapshots are taken every hour and retained for a week.
@@ -89,7 +89,7 @@ fn snapshots_of_metadata_come_by_time_and_go_by_size_and_age() {
         let mut wire = Wire::connect(&node.address);
         let dir = node_dir.data().join("__cluster_metadata-0");
         let (mut seen, mut topics) = (BTreeSet::new(), 0..);
-        node_dir.within(SOON, key, || {
+        node_dir.within(WAIT_TIMEOUT, key, || {
             let topic = topics.next().expect("there is no end");
             wire.create_topic(&format!("topic-{topic}"), 1, &[]);
             let there = files(&dir, ".checkpoint");
@@ -123,7 +123,7 @@ fn commit(node_dir: &NodeDir, wire: &mut Wire, note: &str) -> ErrorCode {
         ..Default::default()
     };
     let mut code = ErrorCode::None;
-    node_dir.within(SOON, "the coordinator serves", || {
+    node_dir.within(WAIT_TIMEOUT, "the coordinator serves", || {
         let _ = wire.call(&find, 4);
         let error_code = wire.call(&request, 8).topics[0].partitions[0].error_code;
         code = ErrorCode::from_code(error_code).expect("a code of Kafka");

@@ -16,11 +16,11 @@ use milena_zookeeper::{Mode, Request};
 
 use crate::cluster::{all_caught_up, create, describe, until};
 use crate::node::{NodeDir, TIMEOUT};
-use crate::replication::network::Spaces;
+use crate::replication::network::Namespaces;
 use crate::wire::Wire;
 
 /// How often its connections poll for triggered watches.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Serves a tree until it is dropped. The tree outlives the server, as if it were on disk.
 struct Server {
@@ -77,7 +77,7 @@ impl Drop for Server {
 }
 
 fn converse(mut stream: TcpStream, tree: &Tree, ended: &AtomicBool) {
-    stream.set_read_timeout(Some(LOOK)).expect("a time-out");
+    stream.set_read_timeout(Some(POLL_INTERVAL)).expect("a time-out");
     let (mut connection, mut bytes) = (Connection::default(), [0; 4096]);
     while !ended.load(Ordering::Relaxed) {
         let read = match stream.read(&mut bytes) {
@@ -367,7 +367,7 @@ fn two_clusters_never_share_a_tree() {
     let deadline = std::time::Instant::now() + TIMEOUT;
     while !first.log().contains("the node stops: ZooKeeper") {
         assert!(std::time::Instant::now() < deadline, "{}", first.log());
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     assert!(!running.ended_well());
     assert!(metadata(&other.address).cluster_id.is_some());
@@ -408,7 +408,7 @@ fn port_of(node_dir: &NodeDir) -> u16 {
 /// address.
 #[test]
 fn containers_may_all_advertise_the_same_address() {
-    let Some(spaces) = Spaces::make() else {
+    let Some(spaces) = Namespaces::make() else {
         println!("zookeeper: no namespaces may be made here");
         return;
     };

@@ -9,15 +9,15 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use milena_base::{Instant, Now};
-use milena_connection::Expects;
+use milena_connection::ExpectedFrame;
 use milena_metadata::Security;
 use milena_protocol::ApiKey;
 
-use crate::server::{Exchange, Failure, Known, Proven, ServerLogins, Step};
+use crate::server::{Exchange, Failure, ExchangeContext, Authenticated, ServerLogins, Step};
 use crate::{ForwardedClient, GSSAPI, Principal};
 
 /// The minimum time between two re-authentications.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The identity of a connection's peer. Each connection has one session, and its requests are authorized for the
 /// session's principal.
@@ -74,15 +74,15 @@ struct State {
 
 enum Stage {
     /// SaslHandshake is expected.
-    Outside,
-    UnderWay {
+    AwaitingHandshake,
+    InProgress {
         exchange: Box<dyn Exchange>,
         /// Whether this is a re-authentication.
         again: bool,
     },
     /// A SASL message is being processed, which may block.
-    Looking,
-    Inside,
+    Processing,
+    Authenticated,
     /// The login has failed, and the connection will be closed.
     Refused,
 }
@@ -132,7 +132,7 @@ impl Session {
                 expires_at: AtomicU64::new(0),
                 state: Mutex::new(State {
                     peer,
-                    stage: Stage::Outside,
+                    stage: Stage::AwaitingHandshake,
                     mechanism: String::new(),
                     raw: false,
                     prolonged: None,
@@ -152,7 +152,7 @@ impl Session {
             return self.principal().name() == client.user && self.forwarded.set(client).is_ok();
         };
         let (mut state, address) = (login.state(), client.address);
-        let is_set = matches!(state.stage, Stage::Outside) && self.forwarded.set(client).is_ok();
+        let is_set = matches!(state.stage, Stage::AwaitingHandshake) && self.forwarded.set(client).is_ok();
         if is_set {
             state.peer = address;
         }
@@ -189,16 +189,16 @@ impl Session {
     }
 
     /// The kind of frame that the connection may receive next.
-    pub fn expects(&self) -> Expects {
+    pub fn expects(&self) -> ExpectedFrame {
         let Some(login) = self.login.as_ref().filter(|login| !login.is_endless()) else {
-            return Expects::Request;
+            return ExpectedFrame::Request;
         };
         let bytes_max = login.logins.message_bytes_max;
         let state = login.state();
         match &state.stage {
-            Stage::Inside => Expects::Request,
-            Stage::UnderWay { .. } | Stage::Looking if state.raw => Expects::Token { bytes_max },
-            _ => Expects::Login { bytes_max },
+            Stage::Authenticated => ExpectedFrame::Request,
+            Stage::InProgress { .. } | Stage::Processing if state.raw => ExpectedFrame::Token { bytes_max },
+            _ => ExpectedFrame::Login { bytes_max },
         }
     }
 
@@ -220,7 +220,7 @@ impl Session {
         let login = self.login.as_ref().filter(|login| !login.is_endless());
         login.is_some_and(|login| {
             let state = login.state();
-            matches!(state.stage, Stage::UnderWay { .. }) && state.mechanism == GSSAPI
+            matches!(state.stage, Stage::InProgress { .. }) && state.mechanism == GSSAPI
         })
     }
 
@@ -256,7 +256,7 @@ impl Session {
         };
         let mut state = login.state();
         let stage = std::mem::replace(&mut state.stage, Stage::Refused);
-        let Stage::UnderWay {
+        let Stage::InProgress {
             mut exchange,
             again,
         } = stage
@@ -264,9 +264,9 @@ impl Session {
             state.stage = stage;
             return AuthResult::Illegal;
         };
-        state.stage = Stage::Looking;
+        state.stage = Stage::Processing;
         drop(state);
-        let known = Known {
+        let known = ExchangeContext {
             logins: &login.logins,
             security,
             now,
@@ -274,18 +274,18 @@ impl Session {
         let step = exchange.step(message, &known);
         let mut state = login.state();
         let stage = std::mem::replace(&mut state.stage, Stage::Refused);
-        if !matches!(stage, Stage::Looking) {
+        if !matches!(stage, Stage::Processing) {
             return AuthResult::Illegal; // another request has ended the login
         }
-        if let Ok(Step::Refusing(_, reason)) = &step {
+        if let Ok(Step::Rejecting(_, reason)) = &step {
             let (logins, mechanism) = (&login.logins, &state.mechanism);
             logins
                 .failures
                 .log(state.peer, &logins.listener, mechanism, reason, now.mono);
         }
         let done = match step {
-            Ok(Step::Send(response) | Step::Refusing(response, _)) => {
-                state.stage = Stage::UnderWay { exchange, again };
+            Ok(Step::Send(response) | Step::Rejecting(response, _)) => {
+                state.stage = Stage::InProgress { exchange, again };
                 return AuthResult::Next(response, 0);
             }
             Ok(Step::Done(response, proven)) => {
@@ -342,17 +342,17 @@ impl Login {
     fn takes(&self, api: ApiKey, now: Instant) -> bool {
         let mut state = self.state();
         let reason = match &state.stage {
-            Stage::Outside if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
+            Stage::AwaitingHandshake if matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake) => {
                 return true;
             }
-            Stage::Outside => format!("{api} came before the login"),
-            Stage::UnderWay { .. } if api == ApiKey::SaslAuthenticate => return true,
-            Stage::UnderWay { .. } | Stage::Looking => {
+            Stage::AwaitingHandshake => format!("{api} came before the login"),
+            Stage::InProgress { .. } if api == ApiKey::SaslAuthenticate => return true,
+            Stage::InProgress { .. } | Stage::Processing => {
                 format!("{api} came in the middle of the login")
             }
-            Stage::Inside if now < self.expires_at() => return true,
-            Stage::Inside if api == ApiKey::SaslHandshake && state.may_prolong(now) => return true,
-            Stage::Inside => {
+            Stage::Authenticated if now < self.expires_at() => return true,
+            Stage::Authenticated if api == ApiKey::SaslHandshake && state.may_prolong(now) => return true,
+            Stage::Authenticated => {
                 // An expired session is not a failed login.
                 state.stage = Stage::Refused;
                 return false;
@@ -370,8 +370,8 @@ impl Login {
     fn handshake(&self, mechanism: &str, version: i16, now: Instant) -> Handshake {
         let mut state = self.state();
         let again = match state.stage {
-            Stage::Outside => false,
-            Stage::Inside if !self.is_endless() && state.may_prolong(now) => true,
+            Stage::AwaitingHandshake => false,
+            Stage::Authenticated if !self.is_endless() && state.may_prolong(now) => true,
             _ => return Handshake::Illegal,
         };
         let Some(exchange) = self.logins.begin(mechanism) else {
@@ -396,12 +396,12 @@ impl Login {
         state.raw = version == 0;
         state.mechanism = mechanism.to_owned();
         state.prolonged = again.then_some(now);
-        state.stage = Stage::UnderWay { exchange, again };
+        state.stage = Stage::InProgress { exchange, again };
         Handshake::Begun
     }
 
     /// Starts or extends the session. Returns its lifetime in milliseconds, or 0 if it is unlimited.
-    fn let_in(&self, state: &mut State, proven: &Proven, now: Now) -> i64 {
+    fn let_in(&self, state: &mut State, proven: &Authenticated, now: Now) -> i64 {
         let own = proven
             .until
             .map(|until| until.0.saturating_sub(now.wall.0).max(0) as u64);
@@ -409,7 +409,7 @@ impl Login {
         let limits = [own, self.logins.session_max(&state.mechanism)];
         let lifetime = limits.into_iter().flatten().min();
         let expires_at = lifetime.map_or(Instant::NEVER, |lifetime| now.mono + lifetime);
-        state.stage = Stage::Inside;
+        state.stage = Stage::Authenticated;
         self.expires_at.store(expires_at.0, Ordering::Release);
         lifetime.map_or(0, |lifetime| {
             lifetime.as_millis().min(i64::MAX as u128) as i64
@@ -440,7 +440,7 @@ impl Login {
 impl State {
     fn may_prolong(&self, now: Instant) -> bool {
         self.prolonged
-            .is_none_or(|last| now.since(last) >= AGAIN_AFTER)
+            .is_none_or(|last| now.since(last) >= REAUTH_INTERVAL_MIN)
     }
 }
 
@@ -451,7 +451,7 @@ struct OtherMechanism {
 }
 
 impl Exchange for OtherMechanism {
-    fn step(&mut self, _: &[u8], _: &Known<'_>) -> Result<Step, Failure> {
+    fn step(&mut self, _: &[u8], _: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let OtherMechanism { requested, before } = self;
         Err(Failure::with_message(format!(
             "SASL mechanism '{requested}' requested by client is not supported for re-authentication of mechanism '{before}'"

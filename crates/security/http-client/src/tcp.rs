@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// After this time without a response, the next address is tried as well.
-const NEXT_AFTER: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to the first address that accepts. `within` limits the name lookup and each attempt. If all attempts fail,
 /// the last error is returned.
@@ -34,7 +34,7 @@ async fn first_of(addresses: Vec<SocketAddr>, within: Duration) -> io::Result<Tc
             trying.spawn(async move { timeout(within, TcpStream::connect(address)).await });
         }
         // After the last address, only the timeouts of the attempts apply.
-        let delay = if is_last { Duration::MAX } else { NEXT_AFTER };
+        let delay = if is_last { Duration::MAX } else { ATTEMPT_DELAY };
         match timeout(delay, trying.join_next()).await {
             Ok(Some(Ok(Ok(Ok(stream))))) => return Ok(stream),
             Ok(Some(Ok(Ok(Err(error))))) => failure = error,

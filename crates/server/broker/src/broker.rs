@@ -7,7 +7,7 @@ use milena_base::{Now, Prng};
 use milena_config::NodeConfig;
 use milena_connection::Incoming;
 
-use crate::events::caller::{Caller, ClientEnd};
+use crate::events::caller::{Caller, ClientConnection};
 use crate::events::reply::ConnectionId;
 use crate::partitions::Partitions;
 use crate::partitions::dirs::Dirs;
@@ -15,7 +15,7 @@ use crate::remote::Remote;
 use crate::remote::reads::RemoteReads;
 use crate::shares::Shares;
 use crate::stripes::{StripedArc, Stripes};
-use crate::survey::Surveyed;
+use crate::survey::Samples;
 use crate::telemetry::Telemetry;
 use crate::view::View;
 use crate::view::settings::Settings;
@@ -33,7 +33,7 @@ pub struct Broker {
     /// The same, striped by connection, because every fetch holds a reference to it.
     pub(crate) striped_remote_reads: Arc<Stripes<StripedArc<RemoteReads>>>,
     pub shares: Arc<Shares>,
-    pub surveyed: Arc<Surveyed>,
+    pub surveyed: Arc<Samples>,
     pub telemetry: Arc<Telemetry>,
 }
 
@@ -65,7 +65,7 @@ impl Broker {
     }
 
     /// The client that sent a request over a connection.
-    pub fn caller(&self, from: &ClientEnd, incoming: &Incoming, now: Now) -> Caller {
+    pub fn caller(&self, from: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
         let mut caller = Caller::new(from, incoming, now);
         caller.authorizer = self.view.authorizer(from.connection);
         caller

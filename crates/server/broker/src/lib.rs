@@ -34,25 +34,25 @@ pub use coordinators::share_state::ShareStates;
 pub use coordinators::surveyor::LagSampler;
 pub use coordinators::transactions::Transactions;
 pub use counts::Counts;
-pub use counts::certificates::ShownCertificate;
-pub use counts::machine::{ListenerTraffic, Machine, Process};
-pub use counts::requests::{RequestCounts, RequestKind, Timing, RequestTimings};
+pub use counts::certificates::ListenerCertificate;
+pub use counts::machine::{ListenerTraffic, SystemStats, Process};
+pub use counts::requests::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
 pub use events::controller_call::{ControllerCall, Client, RequiredAcls, QuorumRequest, ControllerCallback};
 pub use events::caller::{
-    ResponseFilters, Authorizer, Caller, ClientEnd, ClientRequest, Operation, Resource,
+    ResponseFilters, Authorizer, Caller, ClientConnection, ClientRequest, Operation, Resource,
 };
 pub use events::coordinators::{
-    CoordinatorEvent, Deferred, GroupsKind, Large, MarkerCallback, TxnKind,
+    CoordinatorEvent, Deferred, GroupsKind, LargeReply, MarkerCallback, TxnKind,
 };
 pub use events::mailbox::{Mailbox, Action};
 pub use events::metadata::{
     ActiveController, LifecycleEvent, MetadataEvent, QuorumEvent, ToControllerEvent,
 };
 pub use events::peers::{
-    RawResponse, ReturnAddress, Requester, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
+    RawResponse, ReturnAddress, Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
 };
-pub use events::replication::{CatchUpEvent, FollowersEvent, Following, InSyncEvent};
-pub use events::reply::{ConnectionId, Enveloped, Outbox, Reply, ReplyTo};
+pub use events::replication::{CatchUpEvent, FollowersEvent, FollowerAssignment, InSyncEvent};
+pub use events::reply::{ConnectionId, EnvelopeHeader, Outbox, Reply, ReplyTo};
 pub use events::shards::{HasShards, Router, Sharded};
 pub use events::share_state::ShareStateKind;
 pub use events::survey::SurveyEvent;
@@ -66,7 +66,7 @@ pub use metadata::to_controller::ToController;
 pub use partitions::Partitions;
 pub use partitions::dirs::{Dir, Dirs};
 pub use partitions::hosted::Hosted;
-pub use partitions::pace::{Pace, PaceWatch};
+pub use partitions::pace::{IoHealth, IoWatchdog};
 pub use partitions::workers::Workers;
 pub use remote::Remote;
 pub use replication::followers::{CatchUp, Followers};
@@ -82,7 +82,7 @@ pub use upkeep::moves::Moves;
 pub use view::View;
 pub use view::log_targets::present_targets;
 pub use view::loggers::Loggers;
-pub use view::quotas::{Quotas, Share};
+pub use view::quotas::{Quotas, ClientQuota};
 pub use view::settings::{ListenerKind, ListenerSettings, Settings};
 pub use view::threads::Threads;
 pub use view::topic_rules::TopicRules;

@@ -9,12 +9,12 @@
 /// - `action`: its variant of `Action`, and its event type.
 /// - `thread`: the name of its thread.
 /// - `runs`: how `node` runs it.
-///   - `Alone`: only its own thread steps it.
+///   - `Dedicated`: only its own thread steps it.
 ///   - `Shared`: network threads also step it, for quick events.
 ///   - `Fetcher`, `BackgroundFetcher`: it shares a thread with the connections of its lane. The latter has a lower
 ///     priority.
-///   - `Last`: like `Alone`, but it starts after the others and stops after the logs are closed.
-///   - `AloneShards`, `SharedShards`, `FetcherShards`, `BackgroundFetcherShards`: its type is a `Sharded`, and each
+///   - `Last`: like `Dedicated`, but it starts after the others and stops after the logs are closed.
+///   - `DedicatedShards`, `SharedShards`, `FetcherShards`, `BackgroundFetcherShards`: its type is a `Sharded`, and each
 ///     shard runs in that way on a thread of its own.
 /// - `stop`: the event that finishes it.
 /// - `new`: creates it from a `start::parts::Context`. This is omitted for the mailboxes that `start` creates itself.
@@ -33,7 +33,7 @@ macro_rules! each_mailbox {
             publisher: $crate::Publisher {
                 action: Metadata($crate::MetadataEvent),
                 thread: "metadata",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::MetadataEvent::Stop,
             }
             groups: $crate::Sharded<$crate::Groups> {
@@ -45,20 +45,20 @@ macro_rules! each_mailbox {
             lifecycle: $crate::Lifecycle {
                 action: Lifecycle($crate::LifecycleEvent),
                 thread: "lifecycle",
-                runs: Alone,
-                stop: $crate::LifecycleEvent::Ended,
+                runs: Dedicated,
+                stop: $crate::LifecycleEvent::Terminate,
             }
             to_controller: $crate::ToController {
                 action: ToController($crate::ToControllerEvent),
                 thread: "to-controller",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::ToControllerEvent::Stop,
                 new: |s| $crate::ToController::new(s.broker.clone()),
             }
             housekeeper: $crate::Housekeeper {
                 action: Housekeeping($crate::HousekeepingTask),
                 thread: "housekeeping",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::HousekeepingTask::Stop,
                 new: |s| $crate::Housekeeper::new(s.broker.clone(), s.now),
             }
@@ -72,7 +72,7 @@ macro_rules! each_mailbox {
             insync: $crate::InSync {
                 action: InSync($crate::InSyncEvent),
                 thread: "insync",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::InSyncEvent::Stop,
                 new: |s| $crate::InSync::new(s.broker.clone(), s.now),
             }
@@ -85,14 +85,14 @@ macro_rules! each_mailbox {
             cleaner: $crate::Sharded<$crate::Cleaner> {
                 action: Cleaner($crate::CleanerEvent),
                 thread: "cleaner",
-                runs: AloneShards,
+                runs: DedicatedShards,
                 stop: $crate::CleanerEvent::Stop,
                 new: |s| $crate::Cleaner::sharded(&s.broker, s.prng.fork(), s.now),
             }
             moves: $crate::Moves {
                 action: Moves($crate::MovesEvent),
                 thread: "moves",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::MovesEvent::Stop,
                 new: |s| $crate::Moves::new(s.broker.partitions.clone(), s.prng.fork()),
             }
@@ -112,14 +112,14 @@ macro_rules! each_mailbox {
             lag_sampler: $crate::LagSampler {
                 action: Survey($crate::SurveyEvent),
                 thread: "survey",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::SurveyEvent::Stop,
                 new: |s| $crate::LagSampler::new(s.broker.clone()),
             }
             tiering: $crate::Tiering {
                 action: Tiering($crate::TieringEvent),
                 thread: "tiering",
-                runs: Alone,
+                runs: Dedicated,
                 stop: $crate::TieringEvent::Stop,
                 new: |s| $crate::Tiering::new(s.broker.clone(), s.prng.fork()),
             }

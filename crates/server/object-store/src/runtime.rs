@@ -38,7 +38,7 @@ impl Threads {
 
     pub fn port(&self, clock: Clock) -> Arc<dyn Runtime> {
         let handle = self.handle.clone();
-        Arc::new(Port { handle, clock })
+        Arc::new(TokioRuntime { handle, clock })
     }
 
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
@@ -54,12 +54,12 @@ impl Drop for Threads {
     }
 }
 
-struct Port {
+struct TokioRuntime {
     handle: Handle,
     clock: Clock,
 }
 
-impl Runtime for Port {
+impl Runtime for TokioRuntime {
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         self.handle.spawn(task);
     }
@@ -81,7 +81,7 @@ impl Runtime for Port {
     }
 }
 
-impl fmt::Debug for Port {
+impl fmt::Debug for TokioRuntime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Runtime")
     }

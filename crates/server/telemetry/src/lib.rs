@@ -8,5 +8,5 @@
 mod clients;
 mod otlp;
 
-pub use clients::{Client, ClientMetrics, Interest, Push, Pushed};
+pub use clients::{Client, ClientMetrics, ClientSubscription, Push, PushResult};
 pub use otlp::{Export, Resource};

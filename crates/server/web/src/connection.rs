@@ -20,41 +20,41 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 
 use crate::slots::Slot;
-use crate::time_limit::TimeLimited;
-use crate::{CurrentTls, Options, Request, Response, Site, hosts};
+use crate::time_limit::WriteTimeout;
+use crate::{CurrentTls, Options, Request, Response, Handler, hosts};
 
 /// The timeout for the handshake, for request headers, and between requests.
-const HEAD_MAX: Duration = Duration::from_secs(20);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
 /// A client that reads nothing for this long is disconnected.
-const STALL_MAX: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const HEAD_BYTES_MAX: usize = 32 * 1024;
 const HEADERS_MAX: usize = 64;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
 
 /// The state shared by all connections of a listener.
-pub struct Served {
+pub struct ListenerState {
     pub options: Options,
-    pub site: Site,
+    pub site: Handler,
     pub stopped: watch::Receiver<bool>,
 }
 
 /// Serves a connection until either side closes it.
-pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &Served) {
+pub async fn serve(stream: TcpStream, peer: IpAddr, slot: &Rc<Slot>, served: &ListenerState) {
     stream.set_nodelay(true).ok();
     let Some(tls) = served.options.tls.clone() else {
-        return requests(stream, peer, Way::Plain, slot, served).await;
+        return requests(stream, peer, Transport::Plain, slot, served).await;
     };
     let mut first = [0];
     // A client that disconnects or sends nothing is not worth logging.
-    let Ok(Ok(1..)) = timeout(HEAD_MAX, stream.peek(&mut first)).await else {
+    let Ok(Ok(1..)) = timeout(HEAD_TIMEOUT, stream.peek(&mut first)).await else {
         return;
     };
     if first[0] != HANDSHAKE {
-        return requests(stream, peer, Way::ToTls, slot, served).await;
+        return requests(stream, peer, Transport::RedirectToTls, slot, served).await;
     }
-    if let Ok(Some(stream)) = timeout(HEAD_MAX, shake_hands(stream, &tls)).await {
-        requests(stream, peer, Way::Tls, slot, served).await;
+    if let Ok(Some(stream)) = timeout(HEAD_TIMEOUT, shake_hands(stream, &tls)).await {
+        requests(stream, peer, Transport::Tls, slot, served).await;
     }
 }
 
@@ -70,19 +70,19 @@ async fn shake_hands(
 
 /// The transport of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum Transport {
     Plain,
     Tls,
     /// Plain HTTP on a TLS listener: the client is redirected to HTTPS.
-    ToTls,
+    RedirectToTls,
 }
 
 async fn requests(
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     peer: IpAddr,
-    way: Way,
+    way: Transport,
     slot: &Rc<Slot>,
-    served: &Served,
+    served: &ListenerState,
 ) {
     let service = service_fn(|request: hyper::Request<Incoming>| async move {
         let in_progress = slot.begin_request();
@@ -92,7 +92,7 @@ async fn requests(
                 let request = Request {
                     inner: request,
                     peer,
-                    tls: way == Way::Tls,
+                    tls: way == Transport::Tls,
                 };
                 (served.site)(request).await
             }
@@ -106,10 +106,10 @@ async fn requests(
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_MAX)
+        .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
-        .serve_connection(TokioIo::new(TimeLimited::new(stream, STALL_MAX)), service);
+        .serve_connection(TokioIo::new(WriteTimeout::new(stream, WRITE_TIMEOUT)), service);
     let mut connection = pin!(connection);
     let mut stopped = served.stopped.clone();
     // Errors are ignored because clients cause them, by disconnecting or by sending invalid HTTP.
@@ -122,14 +122,14 @@ async fn requests(
 }
 
 /// The response for a request that is rejected before it reaches a page.
-fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Option<Response> {
+fn refuse(request: &hyper::Request<Incoming>, way: Transport, options: &Options) -> Option<Response> {
     let uri = request.uri();
     let header = request.headers().get(HOST);
     let host = match (uri.authority(), header) {
         (Some(authority), _) => authority.as_str(),
         (None, Some(header)) => header.to_str().unwrap_or_default(),
         // Browsers always send one.
-        (None, None) if way != Way::ToTls => return None,
+        (None, None) if way != Transport::RedirectToTls => return None,
         (None, None) => return Some(Response::text(400, "This port requires https://.")),
     };
     if (options.checks_host)(uri.path()) && !hosts::is_known(host, &options.hosts) {
@@ -137,7 +137,7 @@ fn refuse(request: &hyper::Request<Incoming>, way: Way, options: &Options) -> Op
         return Some(Response::text(421, reason));
     }
     let page = uri.path_and_query().map_or("/", |page| page.as_str());
-    (way == Way::ToTls).then(|| {
+    (way == Transport::RedirectToTls).then(|| {
         let moved = Response::text(308, "This port requires https://.");
         moved.with("location", &format!("https://{host}{page}"))
     })

@@ -43,12 +43,12 @@ mod sockets;
 mod time_limit;
 
 pub use address::Address;
-pub use body::{Body, Pieces};
+pub use body::{Body, ChunkSender};
 pub use hosts::is_among;
 pub use login::{Login, Secret};
 pub use paths::path;
 pub use renewed::renewed;
 pub use request::{Pairs, Request};
 pub use response::Response;
-pub use server::{ResponseFuture, CurrentTls, Options, Server, Site};
+pub use server::{ResponseFuture, CurrentTls, Options, Server, Handler};
 pub use sockets::{Acceptor, Sockets, resolve};

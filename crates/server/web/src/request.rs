@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use crate::{Response, paths};
 
 /// The timeout for receiving a request body.
-const BODY_MAX: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Up to this much of a rejected body is discarded, because a client that cannot finish sending does not read the
 /// response.
 const SURPLUS_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -68,11 +68,11 @@ impl Request {
     /// The body, or the error response.
     pub async fn body(&mut self, bytes_max: usize) -> Result<Bytes, Response> {
         let limited = Limited::new(self.inner.body_mut(), bytes_max);
-        match timeout(BODY_MAX, limited.collect()).await {
+        match timeout(BODY_TIMEOUT, limited.collect()).await {
             Ok(Ok(whole)) => Ok(whole.to_bytes()),
             Ok(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
                 let rest = Limited::new(self.inner.body_mut(), SURPLUS_BYTES_MAX);
-                let _ = timeout(BODY_MAX, discard(rest)).await;
+                let _ = timeout(BODY_TIMEOUT, discard(rest)).await;
                 let reason = format!("The request body exceeds the limit of {bytes_max} bytes.");
                 Err(Response::text(413, reason))
             }

@@ -15,14 +15,14 @@ use tokio::task::{LocalSet, spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
 use crate::address::is_loopback;
-use crate::connection::{self, Served};
+use crate::connection::{self, ListenerState};
 use crate::slots::Slots;
 use crate::{Request, Response, Sockets};
 
 /// The backoff after a failed accept, for example if the process is out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(500);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(500);
 /// How long a shutdown waits for responses in progress.
-const STOP_MAX: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of threads that write bodies concurrently.
 const WRITERS_MAX: usize = 16;
 
@@ -30,7 +30,7 @@ const WRITERS_MAX: usize = 16;
 /// thread.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = Response>>>;
 /// Handles every request. If the client disconnects, the future is dropped.
-pub type Site = Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>;
+pub type Handler = Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>;
 /// Returns the current TLS configuration. It is called for each connection.
 pub type CurrentTls = Arc<dyn Fn() -> Arc<ServerTls> + Send + Sync>;
 
@@ -70,7 +70,7 @@ pub struct Server {
 
 impl Server {
     /// Starts serving on a socket from [`Address::bind`](crate::Address::bind).
-    pub fn start(socket: Sockets, options: Options, site: Site) -> io::Result<Server> {
+    pub fn start(socket: Sockets, options: Options, site: Handler) -> io::Result<Server> {
         let address = socket.local_addr()?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -115,12 +115,12 @@ fn run(
     runtime: &Runtime,
     socket: Sockets,
     options: Options,
-    site: Site,
+    site: Handler,
     stopped: watch::Receiver<bool>,
 ) {
     let tasks = LocalSet::new();
     let mut stop = stopped.clone();
-    let served = Rc::new(Served {
+    let served = Rc::new(ListenerState {
         options,
         site,
         stopped,
@@ -133,11 +133,11 @@ fn run(
     });
     // The set completes when every connection has ended.
     runtime.block_on(async {
-        let _ = timeout(STOP_MAX, tasks).await;
+        let _ = timeout(STOP_TIMEOUT, tasks).await;
     });
 }
 
-async fn accept(socket: Sockets, served: &Rc<Served>) {
+async fn accept(socket: Sockets, served: &Rc<ListenerState>) {
     let slots = Slots::new(served.options.connections_max);
     let name = served.options.name;
     let mut listener = match socket.into_acceptor() {
@@ -164,7 +164,7 @@ async fn accept(socket: Sockets, served: &Rc<Served>) {
                 if !std::mem::replace(&mut has_failed, true) {
                     tracing::warn!("{name}: connections can't be accepted: {error}");
                 }
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
             }
         }
     }

@@ -9,15 +9,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 /// A stream that fails if a write makes no progress within the timeout.
-pub struct TimeLimited<S> {
+pub struct WriteTimeout<S> {
     stream: S,
     within: Duration,
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> TimeLimited<S> {
-    pub fn new(stream: S, within: Duration) -> TimeLimited<S> {
-        TimeLimited {
+impl<S> WriteTimeout<S> {
+    pub fn new(stream: S, within: Duration) -> WriteTimeout<S> {
+        WriteTimeout {
             stream,
             within,
             waiting: None,
@@ -40,7 +40,7 @@ impl<S> TimeLimited<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for TimeLimited<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -50,7 +50,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeLimited<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for TimeLimited<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -28,9 +28,9 @@ pub struct Appended {
 
 /// Why nothing was appended.
 #[derive(Debug)]
-pub enum AppendRefused {
+pub enum AppendFailure {
     /// A client error, described by the text.
-    Refused(ErrorCode, String),
+    Rejected(ErrorCode, String),
     /// The disk failed. The owner of the log directory decides what happens next.
     Fault(Fault),
 }
@@ -44,7 +44,7 @@ impl Partition {
         all: bool,
         origin: AppendOrigin,
         now: Now,
-    ) -> Result<Appended, AppendRefused> {
+    ) -> Result<Appended, AppendFailure> {
         self.append_transactional(batch, all, origin, TransactionCheck::NotNeeded, now)
     }
 
@@ -58,7 +58,7 @@ impl Partition {
         origin: AppendOrigin,
         txn_check: TransactionCheck,
         now: Now,
-    ) -> Result<Appended, AppendRefused> {
+    ) -> Result<Appended, AppendFailure> {
         let appended = self.append_locked(None, batch, all, origin, txn_check, now)?;
         self.finish_append(appended, now)
     }
@@ -72,7 +72,7 @@ impl Partition {
         origin: AppendOrigin,
         txn_check: TransactionCheck,
         now: Now,
-    ) -> Result<Appended, AppendRefused> {
+    ) -> Result<Appended, AppendFailure> {
         let appended = self.append_locked(Some(epoch), batch, true, origin, txn_check, now)?;
         self.finish_append(appended, now)
     }
@@ -81,7 +81,7 @@ impl Partition {
         &self,
         (mut appended, flush): (Appended, Option<Flush>),
         now: Now,
-    ) -> Result<Appended, AppendRefused> {
+    ) -> Result<Appended, AppendFailure> {
         if let Some(flush) = flush {
             appended.high_watermark_moved |= self.make_durable(&flush, now)?;
         }
@@ -96,7 +96,7 @@ impl Partition {
         origin: AppendOrigin,
         txn_check: TransactionCheck,
         now: Now,
-    ) -> Result<(Appended, Option<Flush>), AppendRefused> {
+    ) -> Result<(Appended, Option<Flush>), AppendFailure> {
         let mut inner = self.lock();
         let min_insync = inner.min_insync;
         let Inner {
@@ -125,7 +125,7 @@ impl Partition {
                 self.name
             );
             reject(ErrorCode::NotEnoughReplicas);
-            return Err(AppendRefused::Refused(ErrorCode::NotEnoughReplicas, reason));
+            return Err(AppendFailure::Rejected(ErrorCode::NotEnoughReplicas, reason));
         }
         verify::check(log, verifying, &header, &txn_check)?;
         let done = log.append_as_leader(batch, leader.epoch, origin, now);
@@ -137,7 +137,7 @@ impl Partition {
             verifying.end(&header, origin);
         }
         let flush = if done.flush_due {
-            log.start_flush().map_err(AppendRefused::Fault)?
+            log.start_flush().map_err(AppendFailure::Fault)?
         } else {
             None
         };
@@ -155,17 +155,17 @@ impl Partition {
     }
 
     /// Runs a flush without the partition's lock. Returns whether the high watermark moved.
-    pub fn make_durable(&self, flush: &Flush, now: Now) -> Result<bool, AppendRefused> {
+    pub fn make_durable(&self, flush: &Flush, now: Now) -> Result<bool, AppendFailure> {
         let run = flush.run();
         let mut inner = self.lock();
         let Some(log) = &mut inner.log else {
-            return run.map(|()| false).map_err(AppendRefused::Fault);
+            return run.map(|()| false).map_err(AppendFailure::Fault);
         };
         match run {
             Ok(()) => log.finish_flush(flush, now.mono),
             Err(fault) => {
                 log.flush_failed(&fault);
-                return Err(AppendRefused::Fault(fault));
+                return Err(AppendFailure::Fault(fault));
             }
         }
         Ok(self.advance_high_watermark(&mut inner))
@@ -206,7 +206,7 @@ impl Partition {
     }
 
     /// Raises the log start offset (DeleteRecords); −1 means the high watermark. Returns the new log start offset.
-    pub fn delete_records(&self, before: Offset) -> Result<Offset, AppendRefused> {
+    pub fn delete_records(&self, before: Offset) -> Result<Offset, AppendFailure> {
         self.raise_log_start(&DeletionRequest(match before {
             Offset::NONE => self.high_watermark(),
             offset => offset,
@@ -214,7 +214,7 @@ impl Partition {
     }
 
     /// Raises the leader's log start offset, and returns it.
-    pub fn raise_log_start(&self, proof: &dyn LogStartProof) -> Result<Offset, AppendRefused> {
+    pub fn raise_log_start(&self, proof: &dyn LogStartProof) -> Result<Offset, AppendFailure> {
         let mut inner = self.lock();
         let Inner { log, role, .. } = &mut *inner;
         let (Some(log), Role::Leader(_)) = (log, role) else {
@@ -223,7 +223,7 @@ impl Partition {
         let cleanup = log.options().cleanup;
         if cleanup.compact && !cleanup.delete {
             let reason = format!("records of {} are compacted, not deleted", self.name);
-            return Err(AppendRefused::Refused(ErrorCode::PolicyViolation, reason));
+            return Err(AppendFailure::Rejected(ErrorCode::PolicyViolation, reason));
         }
         if !(Offset::ZERO..=self.high_watermark()).contains(&proof.log_start()) {
             return Err(refused(ErrorCode::OffsetOutOfRange));
@@ -242,7 +242,7 @@ impl Partition {
         }
     }
 
-    fn not_leading(&self) -> AppendRefused {
+    fn not_leading(&self) -> AppendFailure {
         refused(
             self.leader_view()
                 .err()
@@ -251,21 +251,21 @@ impl Partition {
     }
 }
 
-pub(crate) fn refused(code: ErrorCode) -> AppendRefused {
-    AppendRefused::Refused(code, String::new())
+pub(crate) fn refused(code: ErrorCode) -> AppendFailure {
+    AppendFailure::Rejected(code, String::new())
 }
 
-impl From<AppendError> for AppendRefused {
-    fn from(error: AppendError) -> AppendRefused {
+impl From<AppendError> for AppendFailure {
+    fn from(error: AppendError) -> AppendFailure {
         match error {
-            AppendError::Refused(code, reason) => AppendRefused::Refused(code, reason),
-            AppendError::Fault(fault) => AppendRefused::Fault(fault),
+            AppendError::Refused(code, reason) => AppendFailure::Rejected(code, reason),
+            AppendError::Fault(fault) => AppendFailure::Fault(fault),
         }
     }
 }
 
-impl From<Fault> for AppendRefused {
-    fn from(fault: Fault) -> AppendRefused {
-        AppendRefused::Fault(fault)
+impl From<Fault> for AppendFailure {
+    fn from(fault: Fault) -> AppendFailure {
+        AppendFailure::Fault(fault)
     }
 }

@@ -12,7 +12,7 @@ use crate::append::refused;
 use crate::fetcher::FetchPosition;
 use crate::partition::Inner;
 use crate::role::Role;
-use crate::{AppendRefused, Divergence, Partition};
+use crate::{AppendFailure, Divergence, Partition};
 
 /// The result of a follower's append.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Partition {
         leader_high_watermark: Offset,
         leader_log_start: Offset,
         now: Now,
-    ) -> Result<Replicated, AppendRefused> {
+    ) -> Result<Replicated, AppendFailure> {
         let mut inner = self.lock();
         let log = self.following(&mut inner, leader_epoch)?;
         if fetched_from != log.log_end() {
@@ -57,7 +57,7 @@ impl Partition {
                 "fetched from {fetched_from}, the log ends at {}",
                 log.log_end()
             );
-            return Err(AppendRefused::Refused(ErrorCode::OffsetOutOfRange, reason));
+            return Err(AppendFailure::Rejected(ErrorCode::OffsetOutOfRange, reason));
         }
         let offsets = (leader_high_watermark, leader_log_start);
         let mut moved = false;
@@ -97,7 +97,7 @@ impl Partition {
         inner: &mut Inner,
         leader_epoch: Epoch,
         (high_watermark, log_start): (Offset, Offset),
-    ) -> Result<bool, AppendRefused> {
+    ) -> Result<bool, AppendFailure> {
         let log_end = self.following(inner, leader_epoch)?.log_end();
         let moved = self.raise_high_watermark(inner, high_watermark.min(log_end));
         let start = log_start.min(self.high_watermark());
@@ -113,7 +113,7 @@ impl Partition {
         position: FetchPosition,
         divergence: Divergence,
         now: Now,
-    ) -> Result<Truncation, AppendRefused> {
+    ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
         let log = self.unchanged(&mut inner, position)?;
         let (target, complete) = truncation_point(log, divergence);
@@ -129,7 +129,7 @@ impl Partition {
         &self,
         position: FetchPosition,
         now: Now,
-    ) -> Result<Truncation, AppendRefused> {
+    ) -> Result<Truncation, AppendFailure> {
         let mut inner = self.lock();
         self.truncate_locked(&mut inner, position, self.high_watermark(), now)?;
         Ok(Truncation {
@@ -144,7 +144,7 @@ impl Partition {
         position: FetchPosition,
         offset: Offset,
         now: Now,
-    ) -> Result<(), AppendRefused> {
+    ) -> Result<(), AppendFailure> {
         self.truncate_locked(&mut self.lock(), position, offset, now)
     }
 
@@ -154,7 +154,7 @@ impl Partition {
         position: FetchPosition,
         leader_log_start: Offset,
         now: Now,
-    ) -> Result<(), AppendRefused> {
+    ) -> Result<(), AppendFailure> {
         let mut inner = self.lock();
         let log = self.unchanged(&mut inner, position)?;
         reached("a follower drops its log and begins at the leader's log start");
@@ -170,7 +170,7 @@ impl Partition {
         position: FetchPosition,
         state: &RemoteState,
         now: Now,
-    ) -> Result<(), AppendRefused> {
+    ) -> Result<(), AppendFailure> {
         let mut inner = self.lock();
         let log = self.unchanged(&mut inner, position)?;
         if state.end <= log.log_end() {
@@ -187,7 +187,7 @@ impl Partition {
         position: FetchPosition,
         offset: Offset,
         now: Now,
-    ) -> Result<(), AppendRefused> {
+    ) -> Result<(), AppendFailure> {
         let offset = self.unchanged(inner, position)?.truncation_target(offset);
         self.lower_high_watermark(inner, offset);
         let high_watermark = self.high_watermark();
@@ -204,7 +204,7 @@ impl Partition {
         &self,
         inner: &'a mut Inner,
         position: FetchPosition,
-    ) -> Result<&'a mut Log, AppendRefused> {
+    ) -> Result<&'a mut Log, AppendFailure> {
         let log = self.following(inner, position.leader_epoch)?;
         let is = FetchPosition::of(&log.reader(), position.leader_epoch);
         if (is.offset, is.last_epoch) != (position.offset, position.last_epoch) {
@@ -213,7 +213,7 @@ impl Partition {
                 "answered for a log that ended at {}, it ends at {}",
                 position.offset, is.offset
             );
-            return Err(AppendRefused::Refused(ErrorCode::OffsetOutOfRange, reason));
+            return Err(AppendFailure::Rejected(ErrorCode::OffsetOutOfRange, reason));
         }
         Ok(log)
     }
@@ -223,7 +223,7 @@ impl Partition {
         &self,
         inner: &'a mut Inner,
         leader_epoch: Epoch,
-    ) -> Result<&'a mut Log, AppendRefused> {
+    ) -> Result<&'a mut Log, AppendFailure> {
         match (&mut inner.log, &inner.role) {
             (Some(log), Role::Follower(follower)) if follower.epoch == leader_epoch => Ok(log),
             (Some(_), Role::Follower(follower)) if follower.epoch < leader_epoch => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, Epoch, ErrorCode, Instant, Now, Offset, reached};
 
 use crate::Partition;
-use crate::role::{FetchNote, Leader, Role};
+use crate::role::{FollowerFetch, Leader, Role};
 
 /// An ISR that the leader asks the controller to commit, always with the leader recovery state RECOVERED.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct IsrProposal {
 
 /// The result of a follower's fetch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FollowerFetched {
+pub struct FollowerFetchResult {
     pub high_watermark_moved: bool,
     /// Whether the follower's log is long enough for the ISR, or nearly so. Then the leader calls
     /// [`Partition::propose_isr`], and [`Partition::wait_for_followers`] if there is nothing to propose.
@@ -57,7 +57,7 @@ impl Partition {
     ///
     /// Errors: UNKNOWN_LEADER_EPOCH if the replica is not known to this leader yet, and NOT_LEADER_OR_FOLLOWER if the
     /// fetch has a stale broker epoch.
-    pub fn on_fetch(&self, fetch: &FetchNote, now: Now) -> Result<FollowerFetched, ErrorCode> {
+    pub fn on_fetch(&self, fetch: &FollowerFetch, now: Now) -> Result<FollowerFetchResult, ErrorCode> {
         self.on_fetch_in(self.role().leader_epoch, fetch, now)
     }
 
@@ -65,9 +65,9 @@ impl Partition {
     pub(crate) fn on_fetch_in(
         &self,
         epoch: Epoch,
-        fetch: &FetchNote,
+        fetch: &FollowerFetch,
         now: Now,
-    ) -> Result<FollowerFetched, ErrorCode> {
+    ) -> Result<FollowerFetchResult, ErrorCode> {
         let mut inner = self.lock();
         let log_end = self.reader().log_end();
         let Role::Leader(leader) = &mut inner.role else {
@@ -79,7 +79,7 @@ impl Partition {
         leader.on_fetch(fetch, log_end, now)?;
         let may_join = leader.may_join(fetch.follower, self.high_watermark())
             || leader.has_nearly_caught_up(fetch.follower, now);
-        Ok(FollowerFetched {
+        Ok(FollowerFetchResult {
             high_watermark_moved: self.advance_high_watermark(&mut inner),
             may_join,
         })

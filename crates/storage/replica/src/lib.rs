@@ -30,12 +30,12 @@ mod rejected;
 mod role;
 mod verify;
 
-pub use append::{AppendRefused, Appended};
+pub use append::{AppendFailure, Appended};
 pub use copy::{CopyError, copy_some};
 pub use follow::{Replicated, Truncation};
-pub use insync::{FollowerFetched, FollowerWait, IsrResult, IsrProposal};
-pub use lookup::{LookedUpBy, Lookup, LookupResult};
+pub use insync::{FollowerFetchResult, FollowerWait, IsrResult, IsrProposal};
+pub use lookup::{LookupRequester, Lookup, LookupResult};
 pub use partition::{Offsets, Partition, RoleView};
-pub use read::{Divergence, Isolation, PartitionRead, ReadResult, ReadFrom, ReadRefused};
-pub use role::{Assignment, FetchNote, Follower, Leader, Role};
+pub use read::{Divergence, Isolation, PartitionRead, ReadResult, ReadFrom, ReadFailure};
+pub use role::{Assignment, FollowerFetch, Follower, Leader, Role};
 pub use verify::{TransactionCheck, Verification, VerificationGuard};

@@ -3,7 +3,7 @@
 use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
 use milena_log::{FoundOffset, LogReader};
 
-use crate::{Isolation, Partition, ReadRefused, RoleView};
+use crate::{Isolation, Partition, ReadFailure, RoleView};
 
 /// Which offset is looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Lookup {
 
 /// The type of client, which determines the upper bound of the lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LookedUpBy {
+pub enum LookupRequester {
     Consumer(Isolation),
     /// A follower, after OFFSET_OUT_OF_RANGE.
     Follower,
@@ -50,9 +50,9 @@ impl Partition {
     pub fn look_up(
         &self,
         lookup: Lookup,
-        by: LookedUpBy,
+        by: LookupRequester,
         current_leader_epoch: i32,
-    ) -> Result<Option<LookupResult>, ReadRefused> {
+    ) -> Result<Option<LookupResult>, ReadFailure> {
         self.look_up_with(lookup, by, current_leader_epoch, None)
     }
 
@@ -60,12 +60,12 @@ impl Partition {
     pub fn look_up_with(
         &self,
         lookup: Lookup,
-        by: LookedUpBy,
+        by: LookupRequester,
         current_leader_epoch: i32,
         remote: Option<FoundOffset>,
-    ) -> Result<Option<LookupResult>, ReadRefused> {
+    ) -> Result<Option<LookupResult>, ReadFailure> {
         let role = match by {
-            LookedUpBy::Debugger => self.replica_for(current_leader_epoch)?,
+            LookupRequester::Debugger => self.replica_for(current_leader_epoch)?,
             _ => self.leader_for(current_leader_epoch)?,
         };
         self.unless_epoch_changed(role, self.search(role, lookup, by, remote))
@@ -75,19 +75,19 @@ impl Partition {
         &self,
         role: RoleView,
         lookup: Lookup,
-        by: LookedUpBy,
+        by: LookupRequester,
         remote: Option<FoundOffset>,
-    ) -> Result<Option<LookupResult>, ReadRefused> {
+    ) -> Result<Option<LookupResult>, ReadFailure> {
         let offsets = self.offsets();
         let bound = match by {
-            LookedUpBy::Consumer(Isolation::ReadUncommitted) => offsets.high_watermark,
-            LookedUpBy::Consumer(Isolation::ReadCommitted) => offsets.last_stable,
-            LookedUpBy::Follower | LookedUpBy::Debugger => offsets.log_end,
+            LookupRequester::Consumer(Isolation::ReadUncommitted) => offsets.high_watermark,
+            LookupRequester::Consumer(Isolation::ReadCommitted) => offsets.last_stable,
+            LookupRequester::Follower | LookupRequester::Debugger => offsets.log_end,
         };
-        let is_consumer = matches!(by, LookedUpBy::Consumer(_));
+        let is_consumer = matches!(by, LookupRequester::Consumer(_));
         let in_doubt = || {
             if is_consumer && role.epoch_start > offsets.high_watermark {
-                Err(ReadRefused::Code(ErrorCode::OffsetNotAvailable))
+                Err(ReadFailure::Code(ErrorCode::OffsetNotAvailable))
             } else {
                 Ok(None)
             }

@@ -4,7 +4,7 @@ use milena_base::{Epoch, ErrorCode, Now, Offset, Plant, planted};
 use milena_disk::FileSlice;
 use milena_log::{Fault, LogReader, ReadError};
 
-use crate::{FetchNote, FollowerFetched, Partition};
+use crate::{FollowerFetch, FollowerFetchResult, Partition};
 
 /// The isolation level of a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,30 +63,30 @@ pub struct ReadResult {
 
 /// Why a read failed.
 #[derive(Debug)]
-pub enum ReadRefused {
+pub enum ReadFailure {
     Code(ErrorCode),
     Fault(Fault),
 }
 
-impl From<ReadError> for ReadRefused {
-    fn from(error: ReadError) -> ReadRefused {
+impl From<ReadError> for ReadFailure {
+    fn from(error: ReadError) -> ReadFailure {
         match error {
-            ReadError::OutOfRange => ReadRefused::Code(ErrorCode::OffsetOutOfRange),
-            ReadError::Corrupt(_) => ReadRefused::Code(ErrorCode::CorruptMessage),
-            ReadError::Fault(fault) => ReadRefused::Fault(fault),
+            ReadError::OutOfRange => ReadFailure::Code(ErrorCode::OffsetOutOfRange),
+            ReadError::Corrupt(_) => ReadFailure::Code(ErrorCode::CorruptMessage),
+            ReadError::Fault(fault) => ReadFailure::Fault(fault),
         }
     }
 }
 
-impl From<ErrorCode> for ReadRefused {
-    fn from(code: ErrorCode) -> ReadRefused {
-        ReadRefused::Code(code)
+impl From<ErrorCode> for ReadFailure {
+    fn from(code: ErrorCode) -> ReadFailure {
+        ReadFailure::Code(code)
     }
 }
 
 impl Partition {
     /// Reads without a lock.
-    pub fn read(&self, request: PartitionRead) -> Result<ReadResult, ReadRefused> {
+    pub fn read(&self, request: PartitionRead) -> Result<ReadResult, ReadFailure> {
         let role = match request.from {
             ReadFrom::Nearest(_) => self.replica_for(request.current_leader_epoch)?,
             ReadFrom::Consumer(_) | ReadFrom::Replica => {
@@ -96,7 +96,7 @@ impl Partition {
         self.unless_epoch_changed(role, self.read_log(request))
     }
 
-    fn read_log(&self, request: PartitionRead) -> Result<ReadResult, ReadRefused> {
+    fn read_log(&self, request: PartitionRead) -> Result<ReadResult, ReadFailure> {
         let mut result = self.empty_result();
         if let Some(divergence) = self.divergence(request, result.log_start)? {
             result.divergence = Some(divergence);
@@ -111,9 +111,9 @@ impl Partition {
     pub fn read_as_follower(
         &self,
         request: PartitionRead,
-        fetch: &FetchNote,
+        fetch: &FollowerFetch,
         now: Now,
-    ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
+    ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         let role = self.leader_for(request.current_leader_epoch)?;
         let result = self.read_and_record(role.leader_epoch, request, fetch, now);
         self.unless_epoch_changed(role, result)
@@ -123,13 +123,13 @@ impl Partition {
         &self,
         epoch: Epoch,
         request: PartitionRead,
-        fetch: &FetchNote,
+        fetch: &FollowerFetch,
         now: Now,
-    ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
+    ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         let mut result = self.empty_result();
         if let Some(divergence) = self.divergence(request, result.log_start)? {
             result.divergence = Some(divergence);
-            return Ok((result, FollowerFetched::default()));
+            return Ok((result, FollowerFetchResult::default()));
         }
         if request.offset < result.log_start || request.offset > self.reader().log_end() {
             return Err(ErrorCode::OffsetOutOfRange.into());
@@ -157,7 +157,7 @@ impl Partition {
         }
     }
 
-    fn fill(&self, request: PartitionRead, result: &mut ReadResult) -> Result<(), ReadRefused> {
+    fn fill(&self, request: PartitionRead, result: &mut ReadResult) -> Result<(), ReadFailure> {
         let reader = self.reader();
         let isolation = match request.from {
             ReadFrom::Replica => None,

@@ -15,7 +15,7 @@ use std::time::Duration;
 use milena_base::{Epoch, ErrorCode, Instant, reached};
 use milena_records::BatchHeader;
 
-use crate::AppendRefused;
+use crate::AppendFailure;
 
 /// Batches in flight arrive within this time, which is the default `request.timeout.ms`. A later one shows that the
 /// producer has abandoned the rejected batch.
@@ -43,7 +43,7 @@ impl RejectedBatches {
         header: &BatchHeader,
         leader_epoch: Epoch,
         now: Instant,
-    ) -> Result<(), AppendRefused> {
+    ) -> Result<(), AppendFailure> {
         let id = header.producer_id();
         let Some(earlier) = self.0.get(&id) else {
             return Ok(());
@@ -58,7 +58,7 @@ impl RejectedBatches {
         } else if distance <= i32::MAX / 2 {
             reached("a batch follows one that was rejected");
             let reason = format!("the batch with sequence {} was rejected", earlier.sequence);
-            return Err(AppendRefused::Refused(earlier.code, reason));
+            return Err(AppendFailure::Rejected(earlier.code, reason));
         }
         Ok(())
     }

@@ -53,7 +53,7 @@ pub struct Follower {
 
 /// The follower state reported in a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FetchNote {
+pub struct FollowerFetch {
     pub follower: BrokerId,
     /// The fetch offset, which is the follower's log end offset.
     pub offset: Offset,
@@ -224,7 +224,7 @@ impl Leader {
     /// Records a follower's fetch; see [`Partition::on_fetch`](crate::Partition::on_fetch).
     pub fn on_fetch(
         &mut self,
-        fetch: &FetchNote,
+        fetch: &FollowerFetch,
         log_end: Offset,
         now: Now,
     ) -> Result<(), ErrorCode> {

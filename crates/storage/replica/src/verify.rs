@@ -31,12 +31,12 @@ use milena_log::{AppendOrigin, Log};
 use milena_records::BatchHeader;
 
 use crate::Partition;
-use crate::append::AppendRefused;
+use crate::append::AppendFailure;
 
 /// The maximum number of concurrent verifications. Further ones are rejected.
-const VERIFYING_MAX: usize = 100_000;
+const VERIFICATIONS_MAX: usize = 100_000;
 /// Below this number of entries, finished verifications are not swept.
-const VERIFYING_FEW: usize = 64;
+const SWEEP_AT_MIN: usize = 64;
 
 /// The first `transaction.version` in which a marker carries the epoch of the next transaction.
 const EPOCH_BUMP_FROM: i16 = 2;
@@ -85,7 +85,7 @@ impl PendingVerifications {
         if self.entries.len() >= self.sweep_at {
             self.sweep();
         }
-        if self.entries.len() >= VERIFYING_MAX {
+        if self.entries.len() >= VERIFICATIONS_MAX {
             return None;
         }
         let guard = Arc::new(());
@@ -98,7 +98,7 @@ impl PendingVerifications {
     pub(crate) fn sweep(&mut self) {
         self.entries
             .retain(|_, (_, guard)| guard.strong_count() > 0);
-        self.sweep_at = (2 * self.entries.len()).clamp(VERIFYING_FEW, VERIFYING_MAX);
+        self.sweep_at = (2 * self.entries.len()).clamp(SWEEP_AT_MIN, VERIFICATIONS_MAX);
     }
 
     fn is_valid(&self, producer_id: i64, guard: &VerificationGuard) -> bool {
@@ -167,7 +167,7 @@ pub(crate) fn check(
     verifying: &PendingVerifications,
     batch: &BatchHeader,
     txn_check: &TransactionCheck,
-) -> Result<(), AppendRefused> {
+) -> Result<(), AppendFailure> {
     let id = batch.producer_id();
     let good = match txn_check {
         TransactionCheck::NotNeeded => true,
@@ -179,7 +179,7 @@ pub(crate) fn check(
     } else {
         reached("a batch comes after its transaction has ended");
         let reason = "Record was not part of an ongoing transaction".into();
-        Err(AppendRefused::Refused(ErrorCode::InvalidTxnState, reason))
+        Err(AppendFailure::Rejected(ErrorCode::InvalidTxnState, reason))
     }
 }
 
@@ -223,10 +223,10 @@ mod tests {
     fn a_verification_takes_memory_only_while_its_guard_exists() {
         let mut verifying = PendingVerifications::default();
         let waits = verifying.begin(-1, 0).unwrap();
-        for refused in 0..2 * VERIFYING_MAX as i64 {
+        for refused in 0..2 * VERIFICATIONS_MAX as i64 {
             let guard = verifying.begin(refused, 0);
             assert!(guard.is_some(), "{refused} questions were refused");
-            assert!(verifying.entries.len() <= VERIFYING_FEW);
+            assert!(verifying.entries.len() <= SWEEP_AT_MIN);
         }
         assert!(verifying.is_valid(-1, &waits));
         drop(waits);
@@ -238,7 +238,7 @@ mod tests {
     fn verifications_beyond_the_limit_are_rejected() {
         let mut verifying = PendingVerifications::default();
         let begin = |id| verifying.begin(id, 0);
-        let all: Option<Vec<VerificationGuard>> = (0..VERIFYING_MAX as i64).map(begin).collect();
+        let all: Option<Vec<VerificationGuard>> = (0..VERIFICATIONS_MAX as i64).map(begin).collect();
         let mut all = all.unwrap();
         assert!(verifying.begin(-1, 0).is_none());
         assert!(verifying.begin(7, 0).is_some(), "it shares a guard");

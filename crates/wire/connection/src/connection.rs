@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use milena_base::{Instant, reached};
 use milena_protocol::{ApiKey, Message, Reader, RequestHeader, Str};
 
-use crate::{Frame, Input, Refused};
+use crate::{Frame, Input, ProtocolError};
 
 /// Limits of one connection.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ pub struct Incoming {
 
 /// The expected kind of a connection's next frame.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Expects {
+pub enum ExpectedFrame {
     /// A request, as large as the connection's limits allow.
     #[default]
     Request,
@@ -95,9 +95,9 @@ pub struct Connection {
     /// Whether the client has half-closed the connection.
     input_ended: bool,
     /// Why no further request is executed.
-    refused: Option<Refused>,
+    refused: Option<ProtocolError>,
     limits: Limits,
-    expects: Expects,
+    expects: ExpectedFrame,
     first: u64,
     slots: VecDeque<Slot>,
     output_bytes: usize,
@@ -120,7 +120,7 @@ impl Connection {
             input_ended: false,
             refused: None,
             limits,
-            expects: Expects::Request,
+            expects: ExpectedFrame::Request,
             first: 0,
             slots: VecDeque::new(),
             output_bytes: 0,
@@ -130,12 +130,12 @@ impl Connection {
     }
 
     /// Sets the expected kind of the next frame. The owner gets it from the client's session before each frame.
-    pub fn expect(&mut self, expects: Expects) {
+    pub fn expect(&mut self, expects: ExpectedFrame) {
         if self.expects != expects {
             self.expects = expects;
             self.input.take_up_to(match expects {
-                Expects::Request => self.limits.frame_bytes_max,
-                Expects::Login { bytes_max } | Expects::Token { bytes_max } => {
+                ExpectedFrame::Request => self.limits.frame_bytes_max,
+                ExpectedFrame::Login { bytes_max } | ExpectedFrame::Token { bytes_max } => {
                     bytes_max.min(self.limits.frame_bytes_max)
                 }
             });
@@ -204,7 +204,7 @@ impl Connection {
     }
 
     /// The reason why the connection must be closed, if the client caused it.
-    pub fn refused(&self) -> Option<&Refused> {
+    pub fn refused(&self) -> Option<&ProtocolError> {
         self.refused.as_ref()
     }
 
@@ -219,7 +219,7 @@ impl Connection {
         let sequence = self.first + self.slots.len() as u64;
         let next = self.input.next_frame();
         let parse = |frame| match self.expects {
-            Expects::Token { .. } => Ok(token(frame, sequence)),
+            ExpectedFrame::Token { .. } => Ok(token(frame, sequence)),
             _ => parse(frame, sequence, serves),
         };
         match next.and_then(|frame| frame.map(parse).transpose()) {
@@ -254,7 +254,7 @@ impl Connection {
                     reached("a connection is to end behind answers that are due");
                 }
                 self.complete(sequence, None);
-                self.refused = Some(Refused::Request(reason));
+                self.refused = Some(ProtocolError::Request(reason));
             }
         }
     }
@@ -285,7 +285,7 @@ impl Connection {
         let mutes = response.as_ref().map_or(Duration::ZERO, |frame| frame.mutes);
         if response.as_ref().is_some_and(|response| response.closes_connection) {
             let reason = "its last answer says why";
-            self.refused = Some(Refused::Request(reason.into()));
+            self.refused = Some(ProtocolError::Request(reason.into()));
         }
         *slot = Slot::Done(response);
         self.mute(mutes);
@@ -341,20 +341,20 @@ fn parse(
     frame: Bytes,
     sequence: u64,
     serves: impl Fn(ApiKey, i16) -> bool,
-) -> Result<Incoming, Refused> {
+) -> Result<Incoming, ProtocolError> {
     let (Some(key), Some(version)) = (i16_at(&frame, 0), i16_at(&frame, 2)) else {
-        return Err(Refused::Header(
+        return Err(ProtocolError::Header(
             "it ends within its first four bytes".into(),
         ));
     };
     let Some(api) = ApiKey::from_code(key) else {
-        return Err(Refused::Api { key, version });
+        return Err(ProtocolError::Api { key, version });
     };
     let served = serves(api, version);
     // If even version 0 is rejected, the cause is not the version but, for example, an expired session.
     let unsupported_version = !served && api == ApiKey::ApiVersions && serves(api, 0);
     if !served && !unsupported_version {
-        return Err(Refused::Api { key, version });
+        return Err(ProtocolError::Api { key, version });
     }
     let header_version = if unsupported_version {
         1 // Only the correlation id is needed. The rest of the header may have an unknown format.
@@ -363,7 +363,7 @@ fn parse(
     };
     let mut reader = Reader::new(frame);
     let header = RequestHeader::decode(&mut reader, header_version)
-        .map_err(|error| Refused::Header(error.to_string()))?;
+        .map_err(|error| ProtocolError::Header(error.to_string()))?;
     Ok(Incoming {
         sequence,
         api,

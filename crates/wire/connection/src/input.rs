@@ -14,7 +14,7 @@ const TRUSTED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Why a connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum ProtocolError {
     /// The length prefix is negative or above the limit.
     FrameLength { announced: i32, max: usize },
     /// The request header can't be read.
@@ -26,23 +26,23 @@ pub enum Refused {
     Request(String),
 }
 
-impl fmt::Display for Refused {
+impl fmt::Display for ProtocolError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::FrameLength { announced, max } => {
+            ProtocolError::FrameLength { announced, max } => {
                 write!(
                     f,
                     "invalid frame size of {announced} bytes; the allowed range is 0 to {max}"
                 )
             }
-            Refused::Header(reason) => write!(f, "the request header can't be read: {reason}"),
-            Refused::Api { key, version } => {
+            ProtocolError::Header(reason) => write!(f, "the request header can't be read: {reason}"),
+            ProtocolError::Api { key, version } => {
                 write!(
                     f,
                     "API key {key} version {version} is not served on this listener"
                 )
             }
-            Refused::Request(reason) => f.write_str(reason),
+            ProtocolError::Request(reason) => f.write_str(reason),
         }
     }
 }
@@ -150,12 +150,12 @@ impl Input {
     }
 
     /// The next whole frame without its length prefix; `None` until it has arrived.
-    pub fn next_frame(&mut self) -> Result<Option<Bytes>, Refused> {
+    pub fn next_frame(&mut self) -> Result<Option<Bytes>, ProtocolError> {
         let Some(announced) = self.announced() else {
             return Ok(None);
         };
         if announced < 0 || announced as usize > self.frame_bytes_max {
-            return Err(Refused::FrameLength {
+            return Err(ProtocolError::FrameLength {
                 announced: announced as i32,
                 max: self.frame_bytes_max,
             });

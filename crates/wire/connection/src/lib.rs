@@ -15,10 +15,10 @@ mod login;
 mod request;
 mod versions;
 
-pub use connection::{Connection, Expects, Incoming, Limits, Next, Reply};
+pub use connection::{Connection, ExpectedFrame, Incoming, Limits, Next, Reply};
 pub use frame::{Frame, Part};
-pub use input::{Input, READ_AHEAD_BYTES, Refused};
-pub use link::{Action, Call, Closed, Link, LinkOptions, NotSent};
+pub use input::{Input, READ_AHEAD_BYTES, ProtocolError};
+pub use link::{Action, Call, Closed, Link, LinkOptions, SendError};
 pub use login::{Login, LoginStep, LoginWork};
 pub use request::{RawResponse, PeerRequest, CallError};
 pub use versions::Versions;

@@ -114,11 +114,11 @@ pub enum Action<W> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Closed {
     /// The idle timeout expired. The link holds no state and may be dropped.
-    Unused,
+    Idle,
     /// A request or the connection attempt timed out.
-    Silent,
+    TimedOut,
     /// An API that the connection setup requires returned this error code.
-    Refused(ApiKey, i16),
+    Rejected(ApiKey, i16),
     /// The response to this API is malformed.
     Malformed(ApiKey, String),
     /// The response does not match the request.
@@ -130,9 +130,9 @@ pub enum Closed {
 impl fmt::Display for Closed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Closed::Unused => f.write_str("the connection was idle for too long"),
-            Closed::Silent => f.write_str("it did not respond in time"),
-            Closed::Refused(api, code) => write!(f, "it responded to {api} with error {code}"),
+            Closed::Idle => f.write_str("the connection was idle for too long"),
+            Closed::TimedOut => f.write_str("it did not respond in time"),
+            Closed::Rejected(api, code) => write!(f, "it responded to {api} with error {code}"),
             Closed::Malformed(api, reason) => {
                 write!(f, "it sent a malformed {api} response: {reason}")
             }
@@ -143,13 +143,13 @@ impl fmt::Display for Closed {
 
 /// Why [`Link::send`] does not send a request.
 #[derive(Debug)]
-pub enum NotSent {
+pub enum SendError {
     /// The connection is not open.
     Closed,
     /// The peer does not support the API in any version that we support.
     Unsupported,
     /// The negotiated version cannot represent the request.
-    Form(EncodeError),
+    Encode(EncodeError),
 }
 
 /// The connection state.
@@ -166,7 +166,7 @@ enum State {
 }
 
 /// The recipient of a response.
-enum By<W> {
+enum Recipient<W> {
     Caller(W),
     /// The link itself, during connection setup.
     Versions,
@@ -180,7 +180,7 @@ struct FramedCall<W> {
     version: i16,
     deadline: Instant,
     /// `None` if no response is expected.
-    by: Option<By<W>>,
+    by: Option<Recipient<W>>,
     /// Empty once the owner has taken it.
     frame: Bytes,
 }
@@ -265,10 +265,10 @@ impl<W> Link<W> {
         deadline: Instant,
         waits: Option<W>,
         now: Instant,
-    ) -> Result<i16, NotSent> {
+    ) -> Result<i16, SendError> {
         self.used = Some(now);
         let framed = self.put_call(request, version_max, deadline)?;
-        framed.by = waits.map(By::Caller);
+        framed.by = waits.map(Recipient::Caller);
         Ok(framed.version)
     }
 
@@ -335,7 +335,7 @@ impl<W> Link<W> {
     pub fn poll_transmit(&mut self) -> Option<Bytes> {
         let logs_in = self.session.as_ref().is_some_and(|s| s.under_way);
         let next = self.in_flight.get_mut(self.taken)?;
-        if logs_in && matches!(next.by, Some(By::Caller(_)) | None) {
+        if logs_in && matches!(next.by, Some(Recipient::Caller(_)) | None) {
             return None;
         }
         let frame = std::mem::take(&mut next.frame);
@@ -372,7 +372,7 @@ impl<W> Link<W> {
     /// Handles expired deadlines.
     fn on_time(&mut self, now: Instant) {
         if self.in_flight.iter().any(|framed| framed.deadline <= now) {
-            return self.close(Closed::Silent, now);
+            return self.close(Closed::TimedOut, now);
         }
         self.expire_queued(now);
         match &self.state {
@@ -381,10 +381,10 @@ impl<W> Link<W> {
                 self.state = State::Connecting { until };
                 self.to_do.push_back(Action::Connect);
             }
-            State::Connecting { until } if *until <= now => self.close(Closed::Silent, now),
+            State::Connecting { until } if *until <= now => self.close(Closed::TimedOut, now),
             State::Open(_) if self.session.as_ref().is_some_and(|s| s.due() <= now) => {
                 if self.session.as_ref().is_some_and(Session::is_waiting) {
-                    self.close(Closed::Silent, now)
+                    self.close(Closed::TimedOut, now)
                 } else {
                     self.log_in(now)
                 }
@@ -392,7 +392,7 @@ impl<W> Link<W> {
             _ => {}
         }
         if self.unused_at() <= now {
-            self.close(Closed::Unused, now);
+            self.close(Closed::Idle, now);
             // This is not a failure.
             self.pause = Duration::ZERO;
             self.state = State::Closed { until: now };
@@ -424,7 +424,7 @@ impl<W> Link<W> {
     /// Fails all in-flight and queued calls. Calls past their deadline fail with a timeout.
     fn end(&mut self, reason: CallError, now: Instant) {
         let in_flight = self.in_flight.drain(..).map(|in_flight| match in_flight.by {
-            Some(By::Caller(waits)) => (Some(waits), in_flight.deadline),
+            Some(Recipient::Caller(waits)) => (Some(waits), in_flight.deadline),
             _ => (None, in_flight.deadline),
         });
         let queued = self.queued.drain(..);
@@ -455,7 +455,7 @@ impl<W> Link<W> {
             && let Some(call) = self.queued.pop_front()
         {
             match self.put_call(&*call.request, call.version_max, call.deadline) {
-                Ok(framed) => framed.by = call.waits.map(By::Caller),
+                Ok(framed) => framed.by = call.waits.map(Recipient::Caller),
                 Err(_) => self.complete_call(call.waits, Err(CallError::UnsupportedVersion)),
             }
         }
@@ -467,14 +467,14 @@ impl<W> Link<W> {
         request: &dyn PeerRequest,
         version_max: i16,
         deadline: Instant,
-    ) -> Result<&mut FramedCall<W>, NotSent> {
+    ) -> Result<&mut FramedCall<W>, SendError> {
         let State::Open(versions) = &self.state else {
-            return Err(NotSent::Closed);
+            return Err(SendError::Closed);
         };
         let version = versions.common(request.api(), version_max);
-        let version = version.ok_or(NotSent::Unsupported)?;
+        let version = version.ok_or(SendError::Unsupported)?;
         self.put(self.in_flight.len(), request, version, deadline)
-            .map_err(NotSent::Form)
+            .map_err(SendError::Encode)
     }
 
     /// Encodes a request and inserts it into the queue.
@@ -522,17 +522,17 @@ impl<W> Link<W> {
         self.taken -= 1;
         let framed = self.in_flight.pop_front().expect("it was just looked at");
         match framed.by {
-            Some(By::Caller(waits)) => {
+            Some(Recipient::Caller(waits)) => {
                 self.used = Some(now);
                 self.complete_call(Some(waits), Ok(RawResponse::new(framed.version, frame)));
                 Ok(())
             }
-            Some(By::Versions) => self.on_versions(framed.version, frame, now),
-            Some(By::Handshake) => {
+            Some(Recipient::Versions) => self.on_versions(framed.version, frame, now),
+            Some(Recipient::Handshake) => {
                 let response = decode::<SaslHandshakeRequest>(frame, framed.version)?;
                 self.go_on_with_login(|session| session.on_handshake(&response, now), now)
             }
-            Some(By::Authenticate) => {
+            Some(Recipient::Authenticate) => {
                 let response = decode::<SaslAuthenticateRequest>(frame, framed.version)?;
                 self.go_on_with_login(|session| session.on_authenticate(&response, now), now)
             }
@@ -541,7 +541,7 @@ impl<W> Link<W> {
     }
 
     /// Queues the link's own request ahead of all unsent calls.
-    fn step(&mut self, request: &dyn PeerRequest, version: i16, by: By<W>, now: Instant) {
+    fn step(&mut self, request: &dyn PeerRequest, version: i16, by: Recipient<W>, now: Instant) {
         let deadline = now + self.options.step_max;
         let framed = self.put(self.taken, request, version, deadline);
         framed.expect("a step has a form in every version").by = Some(by);
@@ -554,7 +554,7 @@ impl<W> Link<W> {
             forwarded_client: self.forwarded_client.clone(),
             ..ApiVersionsRequest::default()
         };
-        self.step(&request, version, By::Versions, now);
+        self.step(&request, version, Recipient::Versions, now);
     }
 
     /// A peer that does not support our ApiVersions version responds in version 0 with its own highest version
@@ -571,7 +571,7 @@ impl<W> Link<W> {
         }
         let response = decode::<ApiVersionsRequest>(frame, version)?;
         if response.error_code != ErrorCode::None.code() {
-            return Err(Closed::Refused(ApiKey::ApiVersions, response.error_code));
+            return Err(Closed::Rejected(ApiKey::ApiVersions, response.error_code));
         }
         self.state = State::Open(Arc::new(Versions::new(response)));
         match self.session {
@@ -592,7 +592,7 @@ impl<W> Link<W> {
     fn log_in(&mut self, now: Instant) {
         if let Some(session) = &mut self.session {
             let request = session.begin();
-            self.step(&request, HANDSHAKE_VERSION, By::Handshake, now);
+            self.step(&request, HANDSHAKE_VERSION, Recipient::Handshake, now);
         }
     }
 
@@ -611,13 +611,13 @@ impl<W> Link<W> {
                 let version = version.ok_or_else(|| {
                     Closed::Login("it does not support SASL authentication".into())
                 })?;
-                self.step(&request, version, By::Authenticate, now);
+                self.step(&request, version, Recipient::Authenticate, now);
             }
             NextStep::Wait(work) => {
                 session.wait_until(now + self.options.step_max);
                 self.to_do.push_back(Action::LogIn(work));
             }
-            NextStep::In => self.opened(),
+            NextStep::Authenticated => self.opened(),
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use milena_protocol::{
 };
 
 /// The fraction of the session lifetime after which the link re-authenticates. Kafka's clients use 85 to 95 percent.
-const AGAIN_AFTER_PERCENT: u32 = 85;
+const REAUTH_AFTER_PERCENT: u32 = 85;
 
 /// The client's side of a SASL mechanism.
 pub trait Login: Send {
@@ -69,7 +69,7 @@ pub(crate) struct Session {
 pub(crate) enum NextStep {
     Send(SaslAuthenticateRequest),
     Wait(LoginWork),
-    In,
+    Authenticated,
 }
 
 impl Session {
@@ -144,7 +144,7 @@ impl Session {
         }
         if let Ok(lifetime_ms @ 1..) = u64::try_from(response.session_lifetime_ms) {
             let lifetime = Duration::from_millis(lifetime_ms);
-            self.again_at = now + lifetime / 100 * AGAIN_AFTER_PERCENT;
+            self.again_at = now + lifetime / 100 * REAUTH_AFTER_PERCENT;
         }
         self.step(Some(&response.auth_bytes), now)
     }
@@ -161,7 +161,7 @@ impl Session {
             LoginStep::Wait(work) => NextStep::Wait(work),
             LoginStep::Done => {
                 self.under_way = false;
-                NextStep::In
+                NextStep::Authenticated
             }
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use milena_base::Instant;
-use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part, Refused, Reply, call};
+use milena_connection::{Connection, Frame, Incoming, Limits, Next, Part, ProtocolError, Reply, call};
 use milena_protocol::{
     ApiKey, ApiVersionsRequest, FetchRequest, HeartbeatRequest, HeartbeatResponse, MetadataRequest,
     MetadataResponse, ProduceRequest, Request,
@@ -105,7 +105,7 @@ fn an_unknown_api_closes_the_connection_but_an_unknown_api_versions_version_does
         bytes.extend([0, 0, 0, 1, 0xff, 0xff]);
         connection.read_buffer().put_slice(&bytes);
         assert!(next(&mut connection).is_none());
-        assert_eq!(connection.refused(), Some(&Refused::Api { key, version }));
+        assert_eq!(connection.refused(), Some(&ProtocolError::Api { key, version }));
     }
 }
 
@@ -119,7 +119,7 @@ fn a_truncated_header_is_rejected() {
         assert!(next(&mut connection).is_none());
         let refused = connection.refused();
         assert!(
-            matches!(refused, Some(Refused::Header(_))),
+            matches!(refused, Some(ProtocolError::Header(_))),
             "{length}: {refused:?}"
         );
     }

@@ -5,7 +5,7 @@ use milena_base::{ErrorCode, Prng, Uuid};
 
 use crate::dynamic::Value;
 use crate::{
-    ApiKey, DecodeError, EncodeError, Field, Json, Message, Preset, Refuse, Schema, Str, Type,
+    ApiKey, DecodeError, EncodeError, Field, Json, Message, Preset, ErrorResponse, Schema, Str, Type,
     Writer,
 };
 
@@ -111,7 +111,7 @@ impl Codec {
 
     /// A random body.
     pub fn instance(&self, version: i16, shape: Shape, prng: &mut Prng) -> Value {
-        Maker {
+        Generator {
             version,
             shape,
             prng,
@@ -142,7 +142,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) const fn of<R: Refuse>() -> Refusal {
+    pub(crate) const fn of<R: ErrorResponse>() -> Refusal {
         Refusal {
             api: R::API_KEY,
             request: R::NAME,
@@ -191,7 +191,7 @@ fn fill_arrays(schema: &Schema, value: &mut Value, version: i16, count: usize) {
         return;
     };
     let mut prng = Prng::new(0);
-    let mut maker = Maker {
+    let mut maker = Generator {
         version,
         shape: Shape::Least,
         prng: &mut prng,
@@ -207,13 +207,13 @@ fn fill_arrays(schema: &Schema, value: &mut Value, version: i16, count: usize) {
     }
 }
 
-struct Maker<'a> {
+struct Generator<'a> {
     version: i16,
     shape: Shape,
     prng: &'a mut Prng,
 }
 
-impl Maker<'_> {
+impl Generator<'_> {
     fn structure(&mut self, schema: &Schema) -> Value {
         let fields = schema.fields.iter();
         Value::Struct(fields.map(|field| self.field(field)).collect())
@@ -224,7 +224,7 @@ impl Maker<'_> {
             return Value::Absent;
         }
         let tag = field.tag_in(self.version);
-        if tag.is_some_and(|tag| tag >= OWN_TAGS) {
+        if tag.is_some_and(|tag| tag >= EXTENSION_TAGS_FROM) {
             return Value::Absent;
         }
         let tagged = tag.is_some();
@@ -400,7 +400,7 @@ fn is_zero(ty: Type, value: &Value) -> bool {
 }
 
 /// The first tag of Milena's extensions. These instances are passed to Kafka's classes, which lack those fields.
-const OWN_TAGS: u32 = 10_000;
+const EXTENSION_TAGS_FROM: u32 = 10_000;
 
 /// A tag that no schema uses.
 const UNKNOWN_TAG: u32 = 20_000;

@@ -5,7 +5,7 @@ use milena_base::ErrorCode;
 use crate::Request;
 
 /// A request whose refusal has one error code at the top, or one at each entry of the request's own list.
-pub trait Refuse: Request {
+pub trait ErrorResponse: Request {
     /// Builds a response with this code in every error field, and otherwise only the fields that identify entries.
     fn refusal(&self, error: ErrorCode) -> Self::Response;
 }

@@ -19,7 +19,7 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The constant overhead allowed for any input.
-const FREE: usize = 4096;
+const OVERHEAD_BYTES: usize = 4096;
 
 /// Bytes that one decode ever allocates, growth of vectors included.
 fn cost(codec: &Codec, version: i16, input: &Bytes) -> usize {
@@ -44,14 +44,14 @@ fn decoding_costs_a_fixed_factor_of_the_input() {
         for version in codec.versions() {
             for input in hostile(codec, version, &mut prng) {
                 let spent = cost(codec, version, &input);
-                let allowed = input.len() * DECODED_BYTES_PER_BYTE_MAX + FREE;
+                let allowed = input.len() * DECODED_BYTES_PER_BYTE_MAX + OVERHEAD_BYTES;
                 assert!(
                     spent <= allowed,
                     "{} {version}: {spent} bytes for an input of {}",
                     codec.name,
                     input.len()
                 );
-                let factor = spent.saturating_sub(FREE) / input.len().max(1);
+                let factor = spent.saturating_sub(OVERHEAD_BYTES) / input.len().max(1);
                 let found = (factor, format!("{} {version}", codec.name));
                 if codec.name.ends_with("Request") {
                     request = request.max(found.clone());

@@ -1,6 +1,6 @@
 //! Copies records from a batch into a builder, in memory that does not depend on their decompressed size.
 
-use crate::scan::{Outline, Scan};
+use crate::scan::{RecordOutline, Scan};
 use crate::{Batch, BatchBuilder, BuildError, Limits, RecordError};
 
 /// A larger record is decompressed twice: once for its size, which precedes it in the new batch, and once to copy it.
@@ -15,7 +15,7 @@ pub(crate) enum CopyError {
     TooLarge(usize),
 }
 
-pub(crate) struct Copier<'a> {
+pub(crate) struct RecordCopier<'a> {
     batch: &'a Batch,
     limits: Limits,
     /// The limit of the new batch's size.
@@ -24,15 +24,15 @@ pub(crate) struct Copier<'a> {
     /// The number of records that `scan` has read.
     count: usize,
     /// The current record, and the size of its fields. `fields` holds them unless they are large.
-    current: (Outline, usize),
+    current: (RecordOutline, usize),
     fields: Vec<u8>,
     /// The scan for large records, and the number of records that it has read.
     second: Option<(Scan<'a>, usize)>,
 }
 
-impl<'a> Copier<'a> {
-    pub(crate) fn new(batch: &'a Batch, limits: Limits, bytes_max: usize) -> Copier<'a> {
-        Copier {
+impl<'a> RecordCopier<'a> {
+    pub(crate) fn new(batch: &'a Batch, limits: Limits, bytes_max: usize) -> RecordCopier<'a> {
+        RecordCopier {
             batch,
             limits,
             bytes_max,
@@ -45,7 +45,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Moves to the next record.
-    pub(crate) fn advance(&mut self) -> Result<Option<Outline>, RecordError> {
+    pub(crate) fn advance(&mut self) -> Result<Option<RecordOutline>, RecordError> {
         let next = self.scan.next_encoded(&mut self.fields, BUFFERED_BYTES_MAX);
         let Some(current) = next.transpose()? else {
             return Ok(None);

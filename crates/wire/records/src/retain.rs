@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use milena_base::{Epoch, Timestamp};
 
-use crate::copy::{Copier, CopyError};
+use crate::copy::{RecordCopier, CopyError};
 use crate::{
     Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Codec, HEADER_BYTES, Limits,
     RecordError, TimestampType,
@@ -48,7 +48,7 @@ pub fn retain_records(
     }
     let mut base = (!header.is_old()).then_some(header.base_offset());
     let bytes_max = batch.bytes().len() * GROWTH_FACTOR_MAX + GROWTH_BYTES_MAX;
-    let mut copier = Copier::new(
+    let mut copier = RecordCopier::new(
         batch,
         limits,
         bytes_max.min(i32::MAX as usize - GROWTH_BYTES_MAX),

@@ -2,7 +2,7 @@
 
 use milena_base::ErrorCode;
 
-use crate::copy::{Copier, CopyError};
+use crate::copy::{RecordCopier, CopyError};
 use crate::{Batch, BatchBuilder, BuildError, CheckOptions, Codec, Rejected, ValidBatch};
 
 /// The same records with the codec `target`. The attributes of records are removed, as in Kafka. The new batch is
@@ -31,7 +31,7 @@ pub(crate) fn rewrite(
         .producer(id, epoch, sequence)
         .transactional(header.is_transactional());
     let max = options.message_bytes_max;
-    let mut copier = Copier::new(batch, options.limits, max);
+    let mut copier = RecordCopier::new(batch, options.limits, max);
     while copier.advance()?.is_some() {
         let delta = builder.count() as i64;
         let copied = copier.copy(&mut builder, delta);

@@ -16,11 +16,11 @@ use crate::{
 const WRONG_LENGTH: RecordError = RecordError::Malformed("a length that does not match its fields");
 
 /// The next record of a scan, with what was collected from it. `None` after the last record.
-type Next<T> = Option<Result<(Outline, T), RecordError>>;
+type Next<T> = Option<Result<(RecordOutline, T), RecordError>>;
 
 /// A record without the contents of its key, value and headers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outline {
+pub struct RecordOutline {
     pub offset: Offset,
     pub timestamp: Timestamp,
     pub attributes: i8,
@@ -114,7 +114,7 @@ impl<'a> Scan<'a> {
     pub fn next_with(
         &mut self,
         mut visit: impl FnMut(Piece<'_>),
-    ) -> Option<Result<Outline, RecordError>> {
+    ) -> Option<Result<RecordOutline, RecordError>> {
         self.left = self.left.checked_sub(1)?;
         let outline = self.read(&mut visit);
         if outline.is_err() {
@@ -173,7 +173,7 @@ impl<'a> Scan<'a> {
         Some(outline.map(|outline| (outline, bytes)))
     }
 
-    fn record(&self, outline: Outline, fields: &Bytes) -> Result<Record, RecordError> {
+    fn record(&self, outline: RecordOutline, fields: &Bytes) -> Result<Record, RecordError> {
         let (key, value, headers) = take_fields(fields, &mut SliceSource::new(fields))?;
         let delta = outline.offset.0.wrapping_sub(self.header.base_offset_raw());
         Ok(Record {
@@ -188,7 +188,7 @@ impl<'a> Scan<'a> {
         })
     }
 
-    fn read(&mut self, visit: &mut impl FnMut(Piece<'_>)) -> Result<Outline, RecordError> {
+    fn read(&mut self, visit: &mut impl FnMut(Piece<'_>)) -> Result<RecordOutline, RecordError> {
         let source = self.source.as_mut().map_err(|error| error.clone())?;
         if self.header.is_old() {
             let message = old::read_prefix(source, &self.header, self.record_bytes_max)?;
@@ -206,9 +206,9 @@ impl<'a> Scan<'a> {
 }
 
 impl Iterator for Scan<'_> {
-    type Item = Result<Outline, RecordError>;
+    type Item = Result<RecordOutline, RecordError>;
 
-    fn next(&mut self) -> Option<Result<Outline, RecordError>> {
+    fn next(&mut self) -> Option<Result<RecordOutline, RecordError>> {
         self.next_with(|_| {})
     }
 }
@@ -231,7 +231,7 @@ fn read_record<V: FnMut(Piece<'_>)>(
     header: &BatchHeader,
     bytes_max: u32,
     visit: &mut V,
-) -> Result<Outline, RecordError> {
+) -> Result<RecordOutline, RecordError> {
     let start = source.position();
     let length = walk_length(source, bytes_max)?;
     let end = source.position() + u64::from(length);
@@ -258,7 +258,7 @@ fn read_record<V: FnMut(Piece<'_>)>(
     if source.position() != end {
         return Err(WRONG_LENGTH);
     }
-    Ok(Outline {
+    Ok(RecordOutline {
         offset: Offset(offset),
         timestamp,
         attributes,
@@ -274,14 +274,14 @@ fn read_old_fields(
     offset: Offset,
     message: &old::Prefix,
     visit: &mut impl FnMut(Piece<'_>),
-) -> Result<Outline, RecordError> {
+) -> Result<RecordOutline, RecordError> {
     let length = i32::from_be_bytes(source.array()?);
     let key_bytes = read_field(source, Field::Key, length, message.end, visit)?;
     let length = i32::from_be_bytes(source.array()?);
     let value_bytes = read_field(source, Field::Value, length, message.end, visit)?;
     visit(Piece::Length(Field::Headers, 0));
     source.skip((message.end - source.position()) as usize)?;
-    Ok(Outline {
+    Ok(RecordOutline {
         offset,
         timestamp: message.timestamp,
         attributes: 0,

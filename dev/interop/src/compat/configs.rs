@@ -12,7 +12,7 @@ const SCOPES: &[(Scope, &str)] = &[
     (Scope::ClientMetrics, "Client metrics keys"),
 ];
 /// Tests that set keys without running the component that uses them.
-const NO_EFFECT_THERE: &[&str] = &[
+const IGNORED_TESTS: &[&str] = &[
     "crates/server/broker/tests/it/memory.rs",
     "crates/apps/client/",
     "crates/apps/container/",
@@ -220,7 +220,7 @@ struct TestText<'a> {
 
 fn test_text(file: &TextFile) -> Option<TestText<'_>> {
     let path_in_crate = file.path_in_crate()?;
-    if NO_EFFECT_THERE
+    if IGNORED_TESTS
         .iter()
         .any(|path| file.path.starts_with(path))
     {

@@ -10,7 +10,7 @@ use milena_protocol::ApiKey;
 use milena_xtask::files;
 
 const FILE: &str = "KAFKA.md";
-const OPENING: &str = "# Compatibility with Apache Kafka 4.4.0
+const INTRODUCTION: &str = "# Compatibility with Apache Kafka 4.4.0
 
 `cargo xtask compat` generates this file from tables in the code, and a test checks that it is current. Do not edit it.
 Unsupported features are rejected or not advertised. They never report a false success.
@@ -75,7 +75,7 @@ pub fn run(_: &[String]) -> Result<(), String> {
 fn generate() -> Result<String, String> {
     let files = files::all()?;
     let parts = [
-        OPENING.to_owned(),
+        INTRODUCTION.to_owned(),
         missing(),
         DIFFERENCES.to_owned(),
         apis(),

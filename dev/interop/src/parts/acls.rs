@@ -14,13 +14,13 @@ use milena_connection::call;
 use milena_protocol::{Request, SaslAuthenticateRequest, SaslHandshakeRequest, Str};
 
 use super::java;
-use super::place::{Place, Quorum};
-use super::server::{End, Maker, Server};
+use super::place::{NodeDir, Quorum};
+use super::server::{End, Vendor, Server};
 
 #[path = "../../../../crates/server/broker/tests/it/permission_table/mod.rs"]
 mod permission_table;
 
-use permission_table::{Node, On};
+use permission_table::{Node, Listener};
 
 const FILE: &str = "dev/interop/rights.txt";
 const PASSWORD: &str = "pw";
@@ -28,14 +28,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn run() -> Result<(), String> {
     java::needed()?;
-    let place = Place::new(Quorum::StaticVoters)?;
+    let place = NodeDir::new(Quorum::StaticVoters)?;
     let [clients] = milena_testkit::free_ports();
     let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
     let text = properties + &secured(&place, clients);
     fs::write(place.properties(), text).map_err(|e| e.to_string())?;
-    place.format(Maker::Kafka)?;
+    place.format(Vendor::Kafka)?;
     let log = place.root.path().join("broker.log");
-    let server = Server::start(Maker::Kafka, &place.properties(), place.port, &log)?;
+    let server = Server::start(Vendor::Kafka, &place.properties(), place.port, &log)?;
     let mut node = Logins {
         addresses: [format!("127.0.0.1:{clients}"), place.controller()],
         connections: BTreeMap::new(),
@@ -70,7 +70,7 @@ fn keep(table: &str) -> Result<(), String> {
 }
 
 /// Returns properties with authentication on both listener types, an authorizer, and all test users.
-fn secured(place: &Place, clients: u16) -> String {
+fn secured(place: &NodeDir, clients: u16) -> String {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let mut users = format!("{MODULE} username=\"root\" password=\"{PASSWORD}\"");
     for name in permission_table::user_names() {
@@ -96,11 +96,11 @@ fn secured(place: &Place, clients: u16) -> String {
 /// A connection for each user and kind of listener.
 struct Logins {
     addresses: [String; 2],
-    connections: BTreeMap<(String, On), Connection>,
+    connections: BTreeMap<(String, Listener), Connection>,
 }
 
 impl Node for Logins {
-    fn request_as<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response {
+    fn request_as<R: Request>(&mut self, user: &str, on: Listener, version: i16, request: &R) -> R::Response {
         let address = &self.addresses[on as usize];
         let place = self.connections.entry((user.to_owned(), on));
         let connection = place.or_insert_with(|| Connection::log_in(address, user));

@@ -79,7 +79,7 @@ impl Comparer {
 }
 
 /// Keys that are not in Apache Kafka's table: Milena's own, and those that Kafka's authorizer reads directly.
-const OWN: &[&str] = &[
+const MILENA_ONLY: &[&str] = &[
     "advertised.container.network",
     "advertised.listeners.dynamic",
     "allow.everyone.if.no.acl.found",
@@ -120,7 +120,7 @@ const OWN: &[&str] = &[
 ];
 
 fn is_own(key: &str) -> bool {
-    OWN.contains(&key)
+    MILENA_ONLY.contains(&key)
 }
 
 fn escape(text: &str) -> String {

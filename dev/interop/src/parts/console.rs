@@ -11,13 +11,13 @@ use milena_client::{Client, ClientConfig, Error, Target};
 use milena_protocol::CreateTopicsRequest;
 use milena_protocol::create_topics_request::CreatableTopic;
 
-use super::place::Place;
-use super::server::{self, End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{self, End, Vendor, Server};
 use super::{examples, java, python};
 
 const TOPICS: usize = 10_000;
 /// Topics per request. More do not fit into one metadata batch.
-const AT_ONCE: usize = 1000;
+const TOPICS_PER_REQUEST: usize = 1000;
 
 /// The short case for CI: every page, without the large cluster.
 pub fn run_short() -> Result<(), String> {
@@ -33,14 +33,14 @@ fn browse(with_many_topics: bool) -> Result<(), String> {
     driver.map_err(|e| {
         format!("chromedriver is missing ({e}); it is Debian's package chromium-driver")
     })?;
-    let place = Place::standalone()?;
+    let place = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     let mut properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
     properties += &format!("console.listener=localhost:{port}\n");
     fs::write(place.properties(), properties).map_err(|e| e.to_string())?;
-    place.format(Maker::Milena)?;
+    place.format(Vendor::Milena)?;
     let log = place.root.path().join("milena.log");
-    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
     let pictures = std::env::temp_dir().join("milena-console");
     fs::create_dir_all(&pictures).map_err(|e| e.to_string())?;
     let visit = |what: &str| {
@@ -89,9 +89,9 @@ fn make_topics(bootstrap: &str) -> Result<(), String> {
     };
     let made = milena_client::run(async {
         let mut client = Client::new(config, Prng::new(1));
-        for first in (0..TOPICS).step_by(AT_ONCE) {
+        for first in (0..TOPICS).step_by(TOPICS_PER_REQUEST) {
             let request = CreateTopicsRequest {
-                topics: (first..first + AT_ONCE).map(topic).collect(),
+                topics: (first..first + TOPICS_PER_REQUEST).map(topic).collect(),
                 timeout_ms: 30_000,
                 validate_only: false,
             };

@@ -6,16 +6,16 @@ mod dump;
 mod life;
 
 use super::java;
-use super::place::{Place, Quorum};
-use super::server::{End, Maker};
+use super::place::{NodeDir, Quorum};
+use super::server::{End, Vendor};
 use super::tool_host::ToolHost;
-use life::Story;
+use life::Scenario;
 
 use End::{Clean, Killed};
-use Maker::{Kafka, Milena};
+use Vendor::{Kafka, Milena};
 
 /// The implementation that runs first formats the directories.
-const STORIES: &[(Quorum, &[(Maker, End)])] = &[
+const SCENARIOS: &[(Quorum, &[(Vendor, End)])] = &[
     (
         Quorum::StaticVoters,
         &[
@@ -45,12 +45,12 @@ const STORIES: &[(Quorum, &[(Maker, End)])] = &[
 ];
 
 /// Milena runs between two runs of an older release. The directory keeps its metadata version.
-const OF_OLDER_RELEASE: &[(Maker, End)] = &[(Kafka, Clean), (Milena, Killed), (Kafka, Clean)];
+const OLDER_RELEASE_RUNS: &[(Vendor, End)] = &[(Kafka, Clean), (Milena, Killed), (Kafka, Clean)];
 
 pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
-    for (quorum, lives) in STORIES {
-        run_scenario(&Place::new(*quorum)?, lives, &mut tools)?;
+    for (quorum, lives) in SCENARIOS {
+        run_scenario(&NodeDir::new(*quorum)?, lives, &mut tools)?;
     }
     println!("  {} tools ran", tools.invocations);
     Ok(())
@@ -60,18 +60,18 @@ pub fn run() -> Result<(), String> {
 pub fn run_older() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     for release in ["3.6.2", "3.7.2", "3.9.2"] {
-        let place = Place::of_release(release, Quorum::StaticVoters)?;
-        run_scenario(&place, OF_OLDER_RELEASE, &mut tools)?;
+        let place = NodeDir::of_release(release, Quorum::StaticVoters)?;
+        run_scenario(&place, OLDER_RELEASE_RUNS, &mut tools)?;
     }
     Ok(())
 }
 
-fn run_scenario(place: &Place, lives: &[(Maker, End)], tools: &mut ToolHost) -> Result<(), String> {
+fn run_scenario(place: &NodeDir, lives: &[(Vendor, End)], tools: &mut ToolHost) -> Result<(), String> {
     let (quorum, release) = (place.quorum, place.release);
     let (first, _) = lives[0];
     println!("  {quorum:?}, formatted by {first:?}; Apache Kafka {release}");
     place.format(first)?;
-    let mut story = Story::new(place, tools);
+    let mut story = Scenario::new(place, tools);
     for (maker, end) in lives {
         let result = story.live(*maker, *end);
         result.map_err(|reason| {

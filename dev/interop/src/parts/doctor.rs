@@ -4,18 +4,18 @@
 use std::process::Command;
 
 use super::quorum::cluster::{Cluster, Roles, Voters, tool};
-use super::server::{End, Maker, milena};
+use super::server::{End, Vendor, milena};
 
 const KAFKA: u16 = 1;
 const MILENA: u16 = 2;
-const OURS: &str = "retention.on.full=true";
+const MILENA_CONFIG: &str = "retention.on.full=true";
 
 pub fn run() -> Result<(), String> {
     let mut cluster = Cluster::new(
         true,
         &[
-            (KAFKA, Maker::Kafka, Roles::Both),
-            (MILENA, Maker::Milena, Roles::Broker),
+            (KAFKA, Vendor::Kafka, Roles::Both),
+            (MILENA, Vendor::Milena, Roles::Broker),
         ],
     )
     .with(
@@ -42,7 +42,7 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
         "--replication-factor",
         "2",
         "--config",
-        OURS,
+        MILENA_CONFIG,
     ];
     tool("kafka-topics", &create)?;
     let configs = |server: &str, words: &[&str]| {
@@ -59,7 +59,7 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
             "segment.ms=66666,retention.on.full=false",
         ],
     )?;
-    configs(&milena, &["--alter", "--add-config", OURS])?;
+    configs(&milena, &["--alter", "--add-config", MILENA_CONFIG])?;
     cluster.until("the topic has all its keys", || {
         let shown = configs(&milena, &["--describe"])?;
         let all = [
@@ -73,7 +73,7 @@ fn keys_of_ours(cluster: &Cluster) -> Result<(), String> {
             Err(shown)
         }
     })?;
-    println!("  {OURS} at a topic, and Apache Kafka's controller changes its other keys");
+    println!("  {MILENA_CONFIG} at a topic, and Apache Kafka's controller changes its other keys");
     Ok(())
 }
 

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use super::place::Place;
-use super::server::{End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
 use super::{java, python};
 
-const IN_TIME: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub fn run() -> Result<(), String> {
     let python = python()?;
-    let place = Place::standalone()?;
-    place.format(Maker::Milena)?;
+    let place = NodeDir::standalone()?;
+    place.format(Vendor::Milena)?;
     let mut examples = Examples {
         server: Some(start(&place)?),
         place,
@@ -39,13 +39,13 @@ pub fn python() -> Result<PathBuf, String> {
     python::with("examples-venv", &requirements, "confluent_kafka")
 }
 
-fn start(place: &Place) -> Result<Server, String> {
+fn start(place: &NodeDir) -> Result<Server, String> {
     let log = place.root.path().join("milena.log");
-    Server::start(Maker::Milena, &place.properties(), place.port, &log)
+    Server::start(Vendor::Milena, &place.properties(), place.port, &log)
 }
 
 struct Examples {
-    place: Place,
+    place: NodeDir,
     server: Option<Server>,
     python: PathBuf,
 }
@@ -239,7 +239,7 @@ fn text(output: Output) -> String {
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), String> {
-    let deadline = Instant::now() + IN_TIME;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds() {
         if Instant::now() > deadline {
             return Err(format!("{what}: not in time"));

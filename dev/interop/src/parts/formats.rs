@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters, tool, typed};
-use super::server::{End, Maker, Server, command_of};
+use super::server::{End, Vendor, Server, command_of};
 use super::tool_host::ToolHost;
 
 const OLD: &str = "1.0.2";
@@ -39,8 +39,8 @@ pub fn run() -> Result<(), String> {
     let mut kafkas = ToolHost::start(java::KAFKA)?;
     shown_alike(&old, &mut kafkas)?;
     let nodes = [
-        (1, Maker::Milena, Roles::Both),
-        (2, Maker::Kafka, Roles::Broker),
+        (1, Vendor::Milena, Roles::Both),
+        (2, Vendor::Kafka, Roles::Broker),
     ];
     let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
     for id in [1, 2] {
@@ -65,7 +65,7 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
     command.args([OLD_ZOOKEEPER, "run", &zookeeper.to_string()]);
     command.arg(root.join("zookeeper"));
     fs::create_dir_all(root.join("zookeeper")).map_err(|e| e.to_string())?;
-    let _zookeeper = Server::launch(Maker::Kafka, command, &root.join("zookeeper/log"))?;
+    let _zookeeper = Server::launch(Vendor::Kafka, command, &root.join("zookeeper/log"))?;
     let (properties, data) = (root.join("server.properties"), root.join("data"));
     let text = format!(
         "broker.id=1\nlisteners=PLAINTEXT://127.0.0.1:{port}\nzookeeper.connect=127.0.0.1:{zookeeper}\nlog.dirs={}\n\
@@ -73,8 +73,8 @@ fn write_old(root: &Path) -> Result<PathBuf, String> {
         data.display()
     );
     fs::write(&properties, text).map_err(|e| e.to_string())?;
-    let command = command_of(OLD, Maker::Kafka, &properties)?;
-    let broker = Server::spawn(Maker::Kafka, command, port, &root.join("log"))?;
+    let command = command_of(OLD, Vendor::Kafka, &properties)?;
+    let broker = Server::spawn(Vendor::Kafka, command, port, &root.join("log"))?;
     let at = format!("127.0.0.1:{port}");
     let words: Vec<&str> = [&at[..]].into_iter().chain(TOPICS).collect();
     let writer = java::start("OldRecords", OLD_CLIENTS, &words)?.wait();

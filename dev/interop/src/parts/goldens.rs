@@ -12,12 +12,12 @@ mod worlds;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cases::{Case, SETUP, Seen};
+use cases::{Case, SETUP, Comparable};
 use masks::Masks;
 use worlds::{CaseOutput, Tools, World};
 
 use super::java;
-use super::server::Maker;
+use super::server::Vendor;
 use super::tool_host::ToolHost;
 
 /// The files, by prefix, in execution order.
@@ -53,7 +53,7 @@ const PREFIXES: &[&str] = &[
 ];
 
 /// Kafka commands that these files do not cover yet, with the reason unless the tool is simply not implemented yet.
-const NOT_YET: &[&str] = &["jmx (there is none here, and the tool says what there is)"];
+const NOT_COVERED: &[&str] = &["jmx (there is none here, and the tool says what there is)"];
 
 /// One world's output for each command, or `None` if the tool is missing.
 type Outputs = Vec<Option<CaseOutput>>;
@@ -63,10 +63,10 @@ pub fn run() -> Result<(), String> {
     let [kafka, milena, kafka_ours, milena_ours] = std::thread::scope(|scope| {
         let start = |tools, broker| scope.spawn(move || World::start(tools, broker));
         let started = [
-            start(Tools::Kafka, Maker::Kafka),
-            start(Tools::Kafka, Maker::Milena),
-            start(Tools::Milena, Maker::Kafka),
-            start(Tools::Milena, Maker::Milena),
+            start(Tools::Kafka, Vendor::Kafka),
+            start(Tools::Kafka, Vendor::Milena),
+            start(Tools::Milena, Vendor::Kafka),
+            start(Tools::Milena, Vendor::Milena),
         ];
         started.map(|world| world.join().unwrap_or_else(|_| Err("a thread died".into())))
     });
@@ -83,9 +83,9 @@ pub fn run() -> Result<(), String> {
     let [reference, milena] = theirs?;
     let [kafka_ours, milena_ours] = ours?;
     let others = [
-        (Tools::Kafka, Maker::Milena, milena),
-        (Tools::Milena, Maker::Kafka, kafka_ours),
-        (Tools::Milena, Maker::Milena, milena_ours),
+        (Tools::Kafka, Vendor::Milena, milena),
+        (Tools::Milena, Vendor::Kafka, kafka_ours),
+        (Tools::Milena, Vendor::Milena, milena_ours),
     ];
     report(&cases, &reference, &others)
 }
@@ -124,7 +124,7 @@ fn play(mut worlds: [World; 2], cases: &[Case]) -> Result<[Outputs; 2], String> 
 fn report(
     cases: &[Case],
     reference: &Outputs,
-    others: &[(Tools, Maker, Outputs)],
+    others: &[(Tools, Vendor, Outputs)],
 ) -> Result<(), String> {
     let masks = Masks::new();
     let mut found = GoldenResults::default();
@@ -146,11 +146,11 @@ fn report(
 }
 
 /// Lists the slowest cases, as a guide to speeding up the run.
-fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Maker, Outputs)]) {
+fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Vendor, Outputs)]) {
     let named = others
         .iter()
         .map(|(tools, broker, all)| (*tools, *broker, all));
-    let all = named.chain([(Tools::Kafka, Maker::Kafka, reference)]);
+    let all = named.chain([(Tools::Kafka, Vendor::Kafka, reference)]);
     let mut times: Vec<(Duration, String)> = Vec::new();
     for (tools, broker, outputs) in all {
         for (case, output) in cases.iter().zip(outputs) {
@@ -165,7 +165,7 @@ fn slowest(cases: &[Case], reference: &Outputs, others: &[(Tools, Maker, Outputs
 }
 
 /// Describes a command, with the tools and the broker that ran it.
-fn place(case: &Case, (tools, broker): (Tools, Maker)) -> String {
+fn place(case: &Case, (tools, broker): (Tools, Vendor)) -> String {
     format!("{}: {tools:?}'s tools on {broker:?}", case.name())
 }
 
@@ -184,7 +184,7 @@ impl GoldenResults {
         *self.missing.entry(tool.to_owned()).or_default() += 1;
     }
 
-    fn compare(&mut self, case: &Case, who: (Tools, Maker), expected: &Seen, seen: &Seen) {
+    fn compare(&mut self, case: &Case, who: (Tools, Vendor), expected: &Comparable, seen: &Comparable) {
         let (tools, broker) = who;
         let name = place(case, who);
         let meant = case.differs(tools, broker);
@@ -213,7 +213,7 @@ impl GoldenResults {
             |mark, lines: &[String]| lines.iter().for_each(|line| println!("  {mark}: {line}"));
         print("meant", &self.meant);
         print("not yet", &self.not_yet);
-        println!("  not yet: {}", NOT_YET.join(", "));
+        println!("  not yet: {}", NOT_COVERED.join(", "));
         let (equal, meant, not_yet) = (self.equal, self.meant.len(), self.not_yet.len());
         println!(
             "  {commands} commands; {equal} of {} answers are as Apache Kafka's by its own tools, {meant} differ and are meant to, {not_yet} differ still",

@@ -12,7 +12,7 @@ use super::server::milena;
 use super::testcontainers;
 
 /// Each image with its start command and the variables from its examples.
-const SETS: &[(&str, &str, &[&str])] = &[
+const IMAGES: &[(&str, &str, &[&str])] = &[
     (
         "wurstmeister/kafka beside wurstmeister/zookeeper",
         "start-kafka.sh",
@@ -66,7 +66,7 @@ const SETS: &[(&str, &str, &[&str])] = &[
 ];
 
 /// The script to run in a started container. It exits at the first failing line.
-const USE: &str = r#"set -e
+const CHECK_SCRIPT: &str = r#"set -e
 timeout 20 cub kafka-ready -b localhost:9092 1 15
 timeout 5 milena container health
 grep -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt
@@ -224,9 +224,9 @@ pub fn run() -> Result<(), String> {
     }
     let temp_dir = milena_testkit::temp_dir();
     let root = make_root(temp_dir.path())?;
-    for (image, start, variables) in SETS {
+    for (image, start, variables) in IMAGES {
         forget_data(&root)?;
-        let output = contain(&root, start, USE, variables)?;
+        let output = contain(&root, start, CHECK_SCRIPT, variables)?;
         let made =
             !variables.iter().any(|v| v.contains("CREATE_TOPICS")) || output.contains("\nmade\n");
         let is_good = ["it-works\n", "used: 0\n", "ended: 0\n"].map(|text| output.contains(text));
@@ -276,7 +276,7 @@ fn time_first_record(root: &Path) -> Result<(), String> {
     forget_data(root)?;
     let _ = fs::remove_dir_all(root.with_extension("zookeeper"));
     fs::write(root.join("timed-start"), TIMED_START).map_err(|error| error.to_string())?;
-    let output = contain(root, "bash /timed-start", FIRST_RECORD, SETS[0].2)?;
+    let output = contain(root, "bash /timed-start", FIRST_RECORD, IMAGES[0].2)?;
     let elapsed = output.lines().find_map(|line| line.strip_prefix("took: "));
     let elapsed = elapsed.ok_or_else(|| format!("no first record: {output}"))?;
     println!("  from the entry point on an empty volume to the first record that is read: {elapsed}");

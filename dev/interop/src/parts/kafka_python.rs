@@ -5,19 +5,19 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::place::Place;
-use super::server::{End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
 use super::{java, python};
 
 const VERSION: &str = "3.0.12";
 const TESTS: &[&str] = &["admin", "consumer", "producer"];
 /// Tests of unsupported features, and one that requires the broker to be node 0.
-const LEFT_OUT: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];
+const EXCLUDED: &[&str] = &["acls", "alter_replica_log_dirs", "create_partitions"];
 /// The tests require short sessions and transactions on a single broker.
 const PROPERTIES: &str = "group.min.session.timeout.ms=100\n\
     transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
 /// The timeout for all tests, in seconds.
-const LIMIT: &str = "240";
+const TIMEOUT_SECONDS: &str = "240";
 
 /// Returns a Python and the directory that contains kafka-python.
 pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
@@ -29,21 +29,21 @@ pub(super) fn installed() -> Result<(PathBuf, PathBuf), String> {
 
 pub fn run() -> Result<(), String> {
     let (python, source) = installed()?;
-    let place = Place::standalone()?;
+    let place = NodeDir::standalone()?;
     let properties = fs::OpenOptions::new().append(true).open(place.properties());
     let advertised = format!("advertised.listeners=PLAINTEXT://{}\n", place.bootstrap());
     let more = PROPERTIES.to_owned() + &advertised;
     let written = properties.and_then(|mut file| file.write_all(more.as_bytes()));
     written.map_err(|e| e.to_string())?;
-    place.format(Maker::Milena)?;
+    place.format(Vendor::Milena)?;
     let log = place.root.path().join("milena.log");
-    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
-    let left_out = format!("not {}", LEFT_OUT.join(" and not "));
+    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
+    let left_out = format!("not {}", EXCLUDED.join(" and not "));
     let files = TESTS
         .iter()
         .map(|name| format!("test/integration/test_{name}_integration.py"));
     let output = Command::new("timeout")
-        .args(["--kill-after=5", LIMIT])
+        .args(["--kill-after=5", TIMEOUT_SECONDS])
         .arg(&python)
         .args([
             "-m",

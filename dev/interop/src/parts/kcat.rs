@@ -3,12 +3,12 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use super::place::Place;
-use super::server::{End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
 
 const LINES: usize = 100;
 /// The timeout for one run, in seconds.
-const LIMIT: &str = "30";
+const TIMEOUT_SECONDS: &str = "30";
 
 pub fn run() -> Result<(), String> {
     let version = Command::new("kcat").arg("-V").output();
@@ -20,10 +20,10 @@ pub fn run() -> Result<(), String> {
         .unwrap_or_default()
         .trim()
         .to_owned();
-    let place = Place::standalone()?;
-    place.format(Maker::Milena)?;
+    let place = NodeDir::standalone()?;
+    place.format(Vendor::Milena)?;
     let log = place.root.path().join("milena.log");
-    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
     let mut kcat = Kcat {
         bootstrap: place.bootstrap(),
         runs: 0,
@@ -154,7 +154,7 @@ impl Kcat {
         self.runs += 1;
         let mut command = Command::new("timeout");
         command
-            .args(["-k", "5", LIMIT, "kcat", "-b", &self.bootstrap])
+            .args(["-k", "5", TIMEOUT_SECONDS, "kcat", "-b", &self.bootstrap])
             .args(words);
         command
             .stdin(Stdio::piped())

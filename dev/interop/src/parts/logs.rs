@@ -16,7 +16,7 @@ use milena_records::{
 };
 
 use super::java;
-use ours::Ours;
+use ours::MilenaLog;
 
 const SEEDS: u64 = 40;
 const STEPS: u64 = 150;
@@ -29,7 +29,7 @@ pub fn run() -> Result<(), String> {
         .ok()
         .and_then(|seed| seed.parse().ok());
     for seed in one.map_or(0..SEEDS, |seed| seed..seed + 1) {
-        let lived = Life::new(seed)?.live(&mut kafka);
+        let lived = Run::new(seed)?.live(&mut kafka);
         let life = lived.map_err(|what| format!("seed {seed}: {what}"))?;
         compared += life.compared;
         cleaned += life.cleanings.count;
@@ -112,9 +112,9 @@ struct Cleanings {
 }
 
 /// One run of random operations.
-struct Life {
+struct Run {
     prng: Prng,
-    ours: Ours,
+    ours: MilenaLog,
     /// The current directories of Milena's log and Kafka's.
     dirs: [PathBuf; 2],
     options: String,
@@ -132,8 +132,8 @@ struct Life {
     recent: Vec<String>,
 }
 
-impl Life {
-    fn new(seed: u64) -> Result<Life, String> {
+impl Run {
+    fn new(seed: u64) -> Result<Run, String> {
         let root = java::target_dir().join("interop/logs");
         if root.join(format!("{seed}a")).exists() {
             std::fs::remove_dir_all(&root).map_err(|e| e.to_string())?;
@@ -143,8 +143,8 @@ impl Life {
         let interval = prng.below(1_000);
         let keyed = seed % 4 == 3;
         let policy = if keyed { "compact,delete" } else { "delete" };
-        Ok(Life {
-            ours: Ours {
+        Ok(Run {
+            ours: MilenaLog {
                 log: None,
                 compacted: seed % 2 == 1,
             },
@@ -167,7 +167,7 @@ impl Life {
         })
     }
 
-    fn live(mut self, kafka: &mut Kafka) -> Result<Life, String> {
+    fn live(mut self, kafka: &mut Kafka) -> Result<Run, String> {
         self.open(kafka, true, "0")?;
         for _ in 0..STEPS {
             self.step(kafka)?;

@@ -9,15 +9,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::java;
-use super::place::Place;
-use super::server::{End, Maker, Server, command, milena, with_options};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server, command, milena, with_options};
 
 const EXPORTER: &str = "io.prometheus.jmx:jmx_prometheus_javaagent:1.0.1";
 const RECORDS: &str = "500";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The metrics that this part covers. Other parts cover groups, the quorum and the controller.
-const SUBJECTS: &[&str] = &[
+const PREFIXES: &[&str] = &[
     "kafka_network_",
     "kafka_cluster_partition_",
     "kafka_log_",
@@ -65,7 +65,7 @@ const ABSENT: &[&str] = &[
 ];
 
 /// Metrics that Apache Kafka registers on first use.
-const LATER: &[&str] = &["kafka_server_delayedfetchmetrics_expires_total"];
+const LAZY: &[&str] = &["kafka_server_delayedfetchmetrics_expires_total"];
 
 /// Families whose per-topic and per-node series must have equal values.
 const EQUAL: &[&str] = &[
@@ -79,8 +79,8 @@ const EQUAL: &[&str] = &[
 ];
 
 pub fn run() -> Result<(), String> {
-    let kafka = page_of(Maker::Kafka)?;
-    let milena = page_of(Maker::Milena)?;
+    let kafka = page_of(Vendor::Kafka)?;
+    let milena = page_of(Vendor::Milena)?;
     let (theirs, ours) = (families(&kafka), families(&milena));
     let mut wrong = Vec::new();
     for (name, labels) in &theirs {
@@ -94,7 +94,7 @@ pub fn run() -> Result<(), String> {
     }
     let only_ours = ours
         .keys()
-        .filter(|name| !theirs.contains_key(*name) && !LATER.contains(&name.as_str()));
+        .filter(|name| !theirs.contains_key(*name) && !LAZY.contains(&name.as_str()));
     wrong.extend(only_ours.map(|name| format!("{name} is unknown to Apache Kafka")));
     let is_same = |series: &str| {
         let of_topic = !series.contains("topic=") || series.contains("topic=\"t\"");
@@ -139,7 +139,7 @@ fn families(page: &Page) -> BTreeMap<String, BTreeSet<String>> {
     let mut all: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for series in page.keys() {
         let name = name_of(series);
-        if SUBJECTS.iter().any(|prefix| name.starts_with(prefix)) {
+        if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
             let labels = labels_of(series).into_iter().map(|(key, _)| key);
             all.entry(name.to_owned()).or_default().extend(labels);
         }
@@ -159,19 +159,19 @@ fn labels_of(series: &str) -> Vec<(String, String)> {
 }
 
 /// Starts a node, applies the load, and scrapes its metrics.
-fn page_of(maker: Maker) -> Result<Page, String> {
-    let place = Place::standalone()?;
+fn page_of(maker: Vendor) -> Result<Page, String> {
+    let place = NodeDir::standalone()?;
     place.format(maker)?;
     let [port, _] = milena_testkit::free_ports();
     let log = place.root.path().join("log");
     let mut started = command(maker, &place.properties())?;
     match maker {
-        Maker::Kafka => {
+        Vendor::Kafka => {
             let (agent, rules) = (exporter(place.root.path())?, rules());
             let options = format!("-javaagent:{}={port}:{}", agent.display(), rules.display());
             started = with_options(started, &options);
         }
-        Maker::Milena => {
+        Vendor::Milena => {
             started.arg("--override");
             started.arg(format!("metrics.listener=127.0.0.1:{port}"));
         }

@@ -7,22 +7,22 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::place::Place;
+use super::place::NodeDir;
 use super::quorum::cluster::{tool, typed};
-use super::server::{End, Maker, Server};
+use super::server::{End, Vendor, Server};
 
 /// The newest release of Apache Kafka whose MirrorMaker is published.
 const TOOLS: &str = "4.3.1";
 const ROUNDS: usize = 10;
-const LINES_A_ROUND: usize = 500;
+const LINES_PER_ROUND: usize = 500;
 /// The number of lines that the group has consumed on the old cluster.
 const READ: usize = 300;
-const LIMIT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(500);
 
 pub fn run() -> Result<(), String> {
-    let old = Node::start(Maker::Kafka)?;
-    let new = Node::start(Maker::Milena)?;
+    let old = Node::start(Vendor::Kafka)?;
+    let new = Node::start(Vendor::Milena)?;
     let orders = old.write("orders", "order", 0)?;
     let returns = new.write("returns", "return", 0)?;
     old.read("orders", &["--group", "billing"], READ)?;
@@ -30,7 +30,7 @@ pub fn run() -> Result<(), String> {
     let log = new.place.root.path().join("mirror.log");
     let mut mirror = java::tool("connect-mirror-maker", TOOLS)?;
     mirror.arg(new.mirrored_with(&old)?);
-    let mirror = Server::launch(Maker::Kafka, mirror, &log)?;
+    let mirror = Server::launch(Vendor::Kafka, mirror, &log)?;
     let moved = moved(&old, new, orders, &returns);
     let new = moved.map_err(|reason| format!("{reason}\n-- MirrorMaker said:\n{}", mirror.log_tail()))?;
     mirror.end(End::Clean)?;
@@ -81,14 +81,14 @@ fn same(topic: &str, there: &[String], written: &[String]) -> Result<(), String>
 }
 
 struct Node {
-    place: Place,
-    maker: Maker,
+    place: NodeDir,
+    maker: Vendor,
     server: Server,
 }
 
 impl Node {
-    fn start(maker: Maker) -> Result<Node, String> {
-        let place = Place::standalone()?;
+    fn start(maker: Vendor) -> Result<Node, String> {
+        let place = NodeDir::standalone()?;
         let alone = "num.partitions=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
         let file = OpenOptions::new().append(true).open(place.properties());
         file.and_then(|mut file| file.write_all(alone.as_bytes()))
@@ -154,7 +154,7 @@ impl Node {
 
     /// Appends one round's lines to a topic and returns them.
     fn write(&self, topic: &str, what: &str, round: usize) -> Result<Vec<String>, String> {
-        let numbers = round * LINES_A_ROUND..(round + 1) * LINES_A_ROUND;
+        let numbers = round * LINES_PER_ROUND..(round + 1) * LINES_PER_ROUND;
         let lines: Vec<String> = numbers.map(|n| format!("{what} {n}")).collect();
         let words = [
             "--bootstrap-server",
@@ -190,7 +190,7 @@ impl Node {
 
     /// Waits until a topic has `count` lines, and checks for extra ones.
     fn wait_for(&self, topic: &str, count: usize) -> Result<Vec<String>, String> {
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let there = self.read(topic, &[], count + 1)?;
             if there.len() >= count {
@@ -212,7 +212,7 @@ impl Node {
             "--group",
             group,
         ];
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + TIMEOUT;
         loop {
             // This fails until the group has been mirrored.
             let output = tool("kafka-consumer-groups", &words).unwrap_or_default();
@@ -233,7 +233,7 @@ impl Node {
     }
 }
 
-fn serve(maker: Maker, place: &Place) -> Result<Server, String> {
+fn serve(maker: Vendor, place: &NodeDir) -> Result<Server, String> {
     let log = place.root.path().join("server.log");
     Server::start(maker, &place.properties(), place.port, &log)
 }

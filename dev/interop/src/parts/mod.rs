@@ -422,7 +422,7 @@ const MORE_PARTS: &[(&str, &str, Part)] = &[
 ];
 
 /// System programs that a part requires. If one is missing, the default run skips the part, except in CI.
-const NEEDED: &[(&str, &str)] = &[
+const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("kerberos", "krb5kdc"),
     ("zookeeper-login", "krb5kdc"),
     ("console-short", "chromedriver"),
@@ -436,7 +436,7 @@ fn missing_program(part: &str) -> Option<&'static str> {
         dirs.map(|dir| std::path::Path::new(dir).join(program))
             .any(|file| file.exists())
     };
-    let needed = NEEDED.iter().find(|(name, _)| *name == part);
+    let needed = REQUIRED_PROGRAMS.iter().find(|(name, _)| *name == part);
     needed
         .map(|(_, program)| *program)
         .filter(|program| !is_there(program))

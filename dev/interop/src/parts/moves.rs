@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters, tool_output, tool};
-use super::server::{End, Maker, milena};
+use super::server::{End, Vendor, milena};
 use super::tool_host::ToolHost;
 
 const BROKERS: [u16; 2] = [1, 2];
@@ -23,12 +23,12 @@ const OLD_RECORDS: usize = 20_000;
 const PROPERTIES: &str = "log.segment.bytes=1048576\nreplica.fetch.backoff.ms=200\n";
 
 /// The directory of each broker's replica of a partition.
-type Places = BTreeMap<(u16, i64), PathBuf>;
+type ReplicaDirs = BTreeMap<(u16, i64), PathBuf>;
 
 pub fn run() -> Result<(), String> {
     let nodes = [
-        (1, Maker::Milena, Roles::Both),
-        (2, Maker::Kafka, Roles::Broker),
+        (1, Vendor::Milena, Roles::Both),
+        (2, Vendor::Kafka, Roles::Broker),
     ];
     let cluster = Cluster::new(true, &nodes);
     let mut cluster = cluster.with_two_dirs().with(PROPERTIES);
@@ -50,7 +50,7 @@ fn moves(cluster: &Cluster) -> Result<(), String> {
     fill(cluster)?;
     let writer = Writer::start(cluster)?;
     let first = places(&described(cluster)?)?;
-    let second: Places = first
+    let second: ReplicaDirs = first
         .iter()
         .map(|(replica, dir)| (*replica, other(cluster, replica.0, dir)))
         .collect();
@@ -151,9 +151,9 @@ fn sort(value: &mut Value) {
 }
 
 /// Fails if a replica is moving or lagging.
-fn places(described: &Value) -> Result<Places, String> {
+fn places(described: &Value) -> Result<ReplicaDirs, String> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
-    let mut places = Places::new();
+    let mut places = ReplicaDirs::new();
     for broker in list(&described["brokers"]) {
         let id = broker["broker"].as_u64().ok_or("a broker without id")? as u16;
         for dir in list(&broker["logDirs"]) {
@@ -174,7 +174,7 @@ fn places(described: &Value) -> Result<Places, String> {
 /// Assigns each replica to its directory and waits for the moves to complete.
 fn reassign(
     cluster: &Cluster,
-    target: &Places,
+    target: &ReplicaDirs,
     mut by: Option<&mut ToolHost>,
 ) -> Result<(), String> {
     let file = cluster.properties(1).with_file_name("moves.json");
@@ -219,7 +219,7 @@ fn reassign(
 fn described_alike(
     cluster: &Cluster,
     kafkas: &mut ToolHost,
-    expected: &Places,
+    expected: &ReplicaDirs,
 ) -> Result<(), String> {
     let ours = described(cluster)?;
     for id in BROKERS {
@@ -239,7 +239,7 @@ fn described_alike(
 }
 
 /// Checks that each partition's log is identical on both brokers, and returns the total length.
-fn replicas_are_alike(places: &Places) -> Result<usize, String> {
+fn replicas_are_alike(places: &ReplicaDirs) -> Result<usize, String> {
     let mut total = 0;
     for ((id, partition), dir) in places.iter().filter(|((id, _), _)| *id == 1) {
         let name = format!("{TOPIC}-{partition}");

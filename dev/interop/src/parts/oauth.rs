@@ -6,9 +6,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
 use super::java;
-use super::place::Place;
+use super::place::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker, Server, command, milena, with_options};
+use super::server::{End, Vendor, Server, command, milena, with_options};
 use super::tool_host::ToolHost;
 
 const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
@@ -33,8 +33,8 @@ pub fn run() -> Result<(), String> {
         issuer: &issuer,
         tools: &mut tools,
     };
-    let expected = clients.at(Maker::Kafka)?;
-    let actual = clients.at(Maker::Milena)?;
+    let expected = clients.at(Vendor::Kafka)?;
+    let actual = clients.at(Vendor::Milena)?;
     if actual != expected {
         return Err(format!(
             "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
@@ -124,8 +124,8 @@ struct Clients<'a> {
 
 impl Clients<'_> {
     /// Returns the login results of all clients against a node of this implementation.
-    fn at(&mut self, maker: Maker) -> Result<String, String> {
-        let place = Place::standalone()?;
+    fn at(&mut self, maker: Vendor) -> Result<String, String> {
+        let place = NodeDir::standalone()?;
         let [port, moved] = milena_testkit::free_ports();
         let path = place.properties();
         let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
@@ -136,7 +136,7 @@ impl Clients<'_> {
         );
         text += &Issuer::expects(&self.issuer.plain);
         text += &self.issuer.checks("sasl", "");
-        if maker == Maker::Milena {
+        if maker == Vendor::Milena {
             // Apache Kafka follows redirects to any address.
             listeners += &format!(",MOVED://127.0.0.1:{moved}");
             text += &self.issuer.checks("moved", "");
@@ -155,7 +155,7 @@ impl Clients<'_> {
         let server = Server::spawn(maker, start, place.port, &log)?;
         let result = self.login_results(&format!("127.0.0.1:{port}"));
         let result = result.map_err(|reason| format!("{reason}\n-- {maker:?} said:\n{}", server.log_tail()))?;
-        if maker == Maker::Milena {
+        if maker == Vendor::Milena {
             let alice = self.file(&self.by_secret("alice"))?;
             let refused = !self.ours(&format!("127.0.0.1:{moved}"), &alice)?.0;
             if !refused || !server.log_tail().contains("which is not allowed") {
@@ -298,8 +298,8 @@ impl Clients<'_> {
 /// Uses two voters, so that both are required, and a topic that each replicates from the other.
 fn one_cluster(clients: &mut Clients<'_>) -> Result<(), String> {
     let nodes = [
-        (1, Maker::Milena, Roles::Both),
-        (2, Maker::Kafka, Roles::Both),
+        (1, Vendor::Milena, Roles::Both),
+        (2, Vendor::Kafka, Roles::Both),
     ];
     let issuer = clients.issuer;
     // The keys are fetched over TLS from an issuer with a private certificate.

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::server::{End, Maker, Server, command, milena};
+use super::server::{End, Vendor, Server, command, milena};
 
 const SETUP: &str = include_str!("../../../../docs/operations/setup.md");
 const RESTART: &str = include_str!("../../../../docs/operations/rolling-restart.md");
@@ -322,7 +322,7 @@ impl Cluster {
         );
         let log = self.dir.path().join("producer.log");
         self.producer = Some(Server::launch(
-            Maker::Milena,
+            Vendor::Milena,
             self.bash(1, &producer)?,
             &log,
         )?);
@@ -353,9 +353,9 @@ impl Cluster {
     fn start(&mut self, ids: &[usize]) -> Result<(), String> {
         let mut started = Vec::new();
         for &id in ids {
-            let command = command(Maker::Milena, &self.node_dir(id).join("server.properties"))?;
+            let command = command(Vendor::Milena, &self.node_dir(id).join("server.properties"))?;
             let log = self.node_dir(id).join("server.log");
-            started.push((id, Server::launch(Maker::Milena, command, &log)?));
+            started.push((id, Server::launch(Vendor::Milena, command, &log)?));
         }
         for (id, mut server) in started {
             // A secured node has no plaintext port. The wait for its replicas shows that it has started.

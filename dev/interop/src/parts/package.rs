@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use milena_xtask::package;
-use milena_xtask::release::Built;
+use milena_xtask::release::Binaries;
 
 use super::server::milena;
 
@@ -14,7 +14,7 @@ const ARCH: &str = match std::env::consts::ARCH.as_bytes() {
 };
 
 /// The test script. It exits at the first failing line.
-const USE: &str = r#"set -ex
+const CHECK_SCRIPT: &str = r#"set -ex
 at="--bootstrap-server localhost:9092"
 ready() { timeout 40 milena cub kafka-ready -b localhost:9092 1 30; }
 install() { timeout 60 dpkg --force-confold --install /milena.deb && ready; }
@@ -62,7 +62,7 @@ pub fn run() -> Result<(), String> {
     }
     let temp_dir = milena_testkit::temp_dir();
     let package = make(temp_dir.path())?;
-    let output = package::boot(&package, USE, temp_dir.path())?;
+    let output = package::boot(&package, CHECK_SCRIPT, temp_dir.path())?;
     if !output.contains("\nall-is-well\n") {
         return Err(format!("the package: {output}"));
     }
@@ -80,7 +80,7 @@ fn make(temp_dir: &Path) -> Result<PathBuf, String> {
     if !strip.as_ref().is_ok_and(|status| status.success()) {
         return Err(format!("strip: {strip:?}"));
     }
-    let built = Built {
+    let built = Binaries {
         arch: ARCH,
         binary,
         tools,

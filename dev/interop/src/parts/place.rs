@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use super::java;
-use super::server::{Maker, milena};
+use super::server::{Vendor, milena};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABzg";
 
@@ -17,7 +17,7 @@ pub enum Quorum {
 }
 
 /// A directory for one node, and its properties file.
-pub struct Place {
+pub struct NodeDir {
     /// Deleted on drop.
     pub root: tempfile::TempDir,
     pub port: u16,
@@ -27,15 +27,15 @@ pub struct Place {
     pub release: &'static str,
 }
 
-impl Place {
-    pub fn new(quorum: Quorum) -> Result<Place, String> {
-        Place::of_release(java::KAFKA, quorum)
+impl NodeDir {
+    pub fn new(quorum: Quorum) -> Result<NodeDir, String> {
+        NodeDir::of_release(java::KAFKA, quorum)
     }
 
     /// Creates a directory for a specific Apache Kafka release.
-    pub fn of_release(release: &'static str, quorum: Quorum) -> Result<Place, String> {
+    pub fn of_release(release: &'static str, quorum: Quorum) -> Result<NodeDir, String> {
         let [port, controller_port] = milena_testkit::free_ports();
-        let place = Place {
+        let place = NodeDir {
             root: milena_testkit::temp_dir(),
             port,
             controller_port,
@@ -46,8 +46,8 @@ impl Place {
         Ok(place)
     }
 
-    pub fn standalone() -> Result<Place, String> {
-        Place::new(Quorum::Standalone)
+    pub fn standalone() -> Result<NodeDir, String> {
+        NodeDir::new(Quorum::Standalone)
     }
 
     pub fn properties(&self) -> PathBuf {
@@ -89,7 +89,7 @@ impl Place {
         )
     }
 
-    pub fn format(&self, maker: Maker) -> Result<(), String> {
+    pub fn format(&self, maker: Vendor) -> Result<(), String> {
         let properties = self.properties().display().to_string();
         let mut words = vec![
             "format",
@@ -101,7 +101,7 @@ impl Place {
         if self.quorum == Quorum::Standalone {
             words.push("--standalone");
         }
-        if maker == Maker::Kafka {
+        if maker == Vendor::Kafka {
             let mut all = vec![self.release, "tool", "kafka-storage"];
             all.append(&mut words);
             return java::script(&all).map(drop);

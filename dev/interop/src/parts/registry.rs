@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use super::place::Place;
-use super::server::{Maker, Server};
+use super::place::NodeDir;
+use super::server::{Vendor, Server};
 use super::{java, python};
 
 const NPM_PACKAGES: [&str; 2] = [
@@ -70,8 +70,8 @@ fn limited(program: impl AsRef<std::ffi::OsStr>) -> Command {
 
 /// Calls `check` with the addresses of a new broker and of its registry.
 fn with_registry(check: impl FnOnce(&str, &str) -> Result<(), String>) -> Result<(), String> {
-    let place = Place::standalone()?;
-    place.format(Maker::Milena)?;
+    let place = NodeDir::standalone()?;
+    place.format(Vendor::Milena)?;
     let [port] = milena_testkit::free_ports();
     let properties = std::fs::File::options()
         .append(true)
@@ -80,7 +80,7 @@ fn with_registry(check: impl FnOnce(&str, &str) -> Result<(), String>) -> Result
         .and_then(|mut file| writeln!(file, "schema.registry.listener=127.0.0.1:{port}"))
         .map_err(|error| error.to_string())?;
     let log = place.root.path().join("milena.log");
-    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
     for _ in (0..200).take_while(|_| TcpStream::connect(("127.0.0.1", port)).is_err()) {
         std::thread::sleep(Duration::from_millis(50));
     }

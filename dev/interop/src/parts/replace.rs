@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker};
+use super::server::{End, Vendor};
 
-use Maker::{Kafka, Milena};
+use Vendor::{Kafka, Milena};
 
 const NODES: [u16; 3] = [1, 2, 3];
 const ALL: &str = "1,2,3";
 pub(super) const PLAIN: &str = "plain";
-pub(super) const IN_TRANSACTIONS: &str = "moved";
+pub(super) const TRANSACTIONAL: &str = "moved";
 /// Topics with three replicas, which must be in sync before the next node is replaced.
 const TOPICS: [&str; 4] = [
     PLAIN,
-    IN_TRANSACTIONS,
+    TRANSACTIONAL,
     "__consumer_offsets",
     "__transaction_state",
 ];
@@ -36,7 +36,7 @@ group.initial.rebalance.delay.ms=0
 /// The timeout for the clients to make progress.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of records by which each client must advance.
-pub(super) const FURTHER: u64 = 50;
+pub(super) const PROGRESS_RECORDS: u64 = 50;
 
 /// The size of the load and the Kafka release.
 pub(super) struct Load {
@@ -51,7 +51,7 @@ impl Load {
         Load {
             kafka: java::KAFKA.to_owned(),
             records_per_second: 100,
-            between: FURTHER,
+            between: PROGRESS_RECORDS,
         }
     }
 }
@@ -81,7 +81,7 @@ pub fn command(arguments: &[String]) -> Result<(), String> {
 }
 
 /// The clients' process.
-pub(super) struct Work {
+pub(super) struct Workload {
     child: Child,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
@@ -90,16 +90,16 @@ pub(super) struct Work {
 /// Records sent by the idempotent producer, committed by the transactional one, and read by the group.
 type Progress = [u64; 3];
 
-impl Work {
-    pub(super) fn start(cluster: &Cluster, brokers: &[u16], load: &Load) -> Result<Work, String> {
+impl Workload {
+    pub(super) fn start(cluster: &Cluster, brokers: &[u16], load: &Load) -> Result<Workload, String> {
         let bootstrap: Vec<String> = brokers.iter().map(|id| cluster.broker(*id)).collect();
         let bootstrap = bootstrap.join(",");
         let rate = load.records_per_second.to_string();
-        let words = [&*bootstrap, PLAIN, IN_TRANSACTIONS, &rate];
+        let words = [&*bootstrap, PLAIN, TRANSACTIONAL, &rate];
         let mut child = java::start_piped("Workload", java::KAFKA, &words)?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (stdin, stdout) = stdin.zip(stdout).ok_or("no pipes")?;
-        Ok(Work {
+        Ok(Workload {
             child,
             stdin,
             stdout: BufReader::new(stdout),
@@ -151,7 +151,7 @@ impl Work {
     }
 }
 
-impl Drop for Work {
+impl Drop for Workload {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -178,15 +178,15 @@ fn replace(load: &Load) -> Result<(), String> {
     }
     cluster.wait_alive(1, &NODES)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
-    cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
-    let mut work = Work::start(&cluster, &NODES, load)?;
+    cluster.create(1, TRANSACTIONAL, "3:2:1,1:3:2")?;
+    let mut work = Workload::start(&cluster, &NODES, load)?;
     let result = under_work(&mut cluster, &mut work, load, begun);
     result.map_err(|reason| cluster.report(&reason))
 }
 
 fn under_work(
     cluster: &mut Cluster,
-    work: &mut Work,
+    work: &mut Workload,
     load: &Load,
     begun: Instant,
 ) -> Result<(), String> {
@@ -213,9 +213,9 @@ fn under_work(
 /// Shuts the node down cleanly and starts the other implementation on its directories and properties file.
 fn exchange(
     cluster: &mut Cluster,
-    work: &mut Work,
+    work: &mut Workload,
     id: u16,
-    maker: Maker,
+    maker: Vendor,
     load: &Load,
 ) -> Result<(), String> {
     let other = id % 3 + 1;

@@ -6,8 +6,8 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use super::java;
-use super::place::Place;
-use super::server::{End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
 
 /// The files in execution order. Each uses the topics and groups that earlier files created.
 const FILES: &[&str] = &[
@@ -35,7 +35,7 @@ pub fn run() -> Result<(), String> {
 
 /// Sends the requests of these files to a new node of each kind.
 pub fn compare(files: &[&str]) -> Result<(), String> {
-    let nodes = [Node::start(Maker::Kafka)?, Node::start(Maker::Milena)?];
+    let nodes = [Node::start(Vendor::Kafka)?, Node::start(Vendor::Milena)?];
     let mut arguments: Vec<String> = nodes.iter().map(Node::ports).collect();
     arguments.extend(files.iter().map(|name| path(name).display().to_string()));
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -51,12 +51,12 @@ fn path(name: &str) -> PathBuf {
 
 struct Node {
     server: Server,
-    place: Place,
+    place: NodeDir,
 }
 
 impl Node {
-    fn start(maker: Maker) -> Result<Node, String> {
-        let place = Place::standalone()?;
+    fn start(maker: Vendor) -> Result<Node, String> {
+        let place = NodeDir::standalone()?;
         let file = File::options().append(true).open(place.properties());
         let written = file.and_then(|mut file| file.write_all(TRANSACTIONS.as_bytes()));
         written.map_err(|e| e.to_string())?;

@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::place::Place;
+use super::place::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker, Server};
+use super::server::{End, Vendor, Server};
 use super::tool_host::ToolHost;
 use super::{java, python};
 
@@ -23,7 +23,7 @@ const LOGINS: [[&str; 3]; 5] = [
     [SCRAM, "nobody", "bob-pw"],
 ];
 /// Enables SASL on both listeners of every node. Nodes authenticate as `node`.
-const ALL_LOG_IN: &str = "\
+const SASL_PROPERTIES: &str = "\
 listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:SASL_PLAINTEXT
 sasl.enabled.mechanisms=PLAIN
 sasl.mechanism.inter.broker.protocol=PLAIN
@@ -37,8 +37,8 @@ pub fn run() -> Result<(), String> {
     let mut tools = ToolHost::start(java::KAFKA)?;
     let requirements = java::root().join("dev/interop/usage/requirements.txt");
     let python = python::with("usage-venv", &requirements, "aiokafka")?;
-    let expected = results_on(Maker::Kafka, &mut tools, &python)?;
-    let actual = results_on(Maker::Milena, &mut tools, &python)?;
+    let expected = results_on(Vendor::Kafka, &mut tools, &python)?;
+    let actual = results_on(Vendor::Milena, &mut tools, &python)?;
     if actual != expected {
         return Err(format!(
             "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
@@ -50,8 +50,8 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn results_on(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
-    let place = Place::standalone()?;
+fn results_on(maker: Vendor, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+    let place = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     let path = place.properties();
     let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
@@ -74,7 +74,7 @@ fn results_on(maker: Maker, tools: &mut ToolHost, python: &Path) -> Result<Strin
     Ok(result)
 }
 
-fn login_results(place: &Place, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
+fn login_results(place: &NodeDir, port: u16, tools: &mut ToolHost, python: &Path) -> Result<String, String> {
     let (plain, address) = (place.bootstrap(), format!("127.0.0.1:{port}"));
     let credential = format!("{SCRAM}=[password=bob-pw]");
     let add = [
@@ -132,10 +132,10 @@ fn client_file(dir: &Path, mechanism: &str, user: &str, password: &str) -> Resul
 /// Uses two voters, so that both are required, and a topic that each replicates from the other.
 fn one_cluster(tools: &mut ToolHost) -> Result<(), String> {
     let nodes = [
-        (1, Maker::Milena, Roles::Both),
-        (2, Maker::Kafka, Roles::Both),
+        (1, Vendor::Milena, Roles::Both),
+        (2, Vendor::Kafka, Roles::Both),
     ];
-    let mut cluster = Cluster::new(true, &nodes).with(ALL_LOG_IN);
+    let mut cluster = Cluster::new(true, &nodes).with(SASL_PROPERTIES);
     for (id, ..) in nodes {
         cluster.format(id, Voters::Static)?;
         cluster.launch(id)?;

@@ -2,8 +2,8 @@
 //! acknowledged record is lost or duplicated.
 
 use super::quorum::cluster::{Cluster, Roles, Voters, tool};
-use super::replace::{FURTHER, IN_TRANSACTIONS, Load, PLAIN, PROPERTIES, Work};
-use super::server::{End, Maker};
+use super::replace::{PROGRESS_RECORDS, TRANSACTIONAL, Load, PLAIN, PROPERTIES, Workload};
+use super::server::{End, Vendor};
 
 const FIRST: [u16; 3] = [1, 2, 3];
 /// No node fails here, so a busy machine must not look like a failure.
@@ -16,7 +16,7 @@ pub fn run() -> Result<(), String> {
 
 fn grow_and_shrink() -> Result<(), String> {
     let roles = |id| if id <= 3 { Roles::Both } else { Roles::Broker };
-    let nodes = [1, 2, 3, 4, 5].map(|id| (id, Maker::Milena, roles(id)));
+    let nodes = [1, 2, 3, 4, 5].map(|id| (id, Vendor::Milena, roles(id)));
     let mut cluster = Cluster::new(true, &nodes).with([PROPERTIES, TIMEOUTS].concat());
     for id in FIRST {
         cluster.format(id, Voters::Static)?;
@@ -31,7 +31,7 @@ fn grow_and_shrink() -> Result<(), String> {
     print!("{}", command(&cluster, 1, "balance --execute")?);
     expect(&command(&cluster, 1, "balance")?, "Nothing needs to move")?;
     for id in [4, 5] {
-        work.goes_on(FURTHER)?;
+        work.goes_on(PROGRESS_RECORDS)?;
         decommission(&mut cluster, 1, id)?;
     }
     finish(&cluster, &mut work, 1, "1,2,3")
@@ -39,7 +39,7 @@ fn grow_and_shrink() -> Result<(), String> {
 
 /// Apache Kafka's controller and brokers carry out the moves, and store the marks in the throttle configs.
 fn replace_kafka() -> Result<(), String> {
-    let maker = |id| if id <= 3 { Maker::Kafka } else { Maker::Milena };
+    let maker = |id| if id <= 3 { Vendor::Kafka } else { Vendor::Milena };
     let nodes = [1, 2, 3, 4, 5, 6].map(|id| (id, maker(id), Roles::Both));
     let mut cluster = Cluster::new(false, &nodes).with([PROPERTIES, TIMEOUTS].concat());
     for id in FIRST {
@@ -48,7 +48,7 @@ fn replace_kafka() -> Result<(), String> {
             if id == 1 {
                 Voters::Standalone
             } else {
-                Voters::Learned
+                Voters::Discovered
             },
         )?;
         cluster.launch(id)?;
@@ -59,7 +59,7 @@ fn replace_kafka() -> Result<(), String> {
     }
     let mut work = start_work(&cluster, &[1, 2, 3, 4])?;
     for id in [4, 5, 6] {
-        cluster.format(id, Voters::Learned)?;
+        cluster.format(id, Voters::Discovered)?;
         cluster.launch(id)?;
     }
     cluster.wait_alive(1, &[1, 2, 3, 4, 5, 6])?;
@@ -69,7 +69,7 @@ fn replace_kafka() -> Result<(), String> {
     check_marks(&cluster)?;
     for id in [3, 2, 1] {
         decommission(&mut cluster, if id == 1 { 4 } else { 1 }, id)?;
-        work.goes_on(FURTHER)?;
+        work.goes_on(PROGRESS_RECORDS)?;
     }
     cluster.wait_voters(&[4, 5, 6])?;
     finish(&cluster, &mut work, 4, "4,5,6")
@@ -117,12 +117,12 @@ fn expect(output: &str, text: &str) -> Result<(), String> {
 }
 
 /// The clients that check the records at the end need a bootstrap server that is still there.
-fn start_work(cluster: &Cluster, bootstrap: &[u16]) -> Result<Work, String> {
+fn start_work(cluster: &Cluster, bootstrap: &[u16]) -> Result<Workload, String> {
     cluster.wait_alive(1, &FIRST)?;
     cluster.create(1, PLAIN, "1:2:3,2:3:1,3:1:2")?;
-    cluster.create(1, IN_TRANSACTIONS, "3:2:1,1:3:2")?;
-    let mut work = Work::start(cluster, bootstrap, &Load::small())?;
-    work.goes_on(FURTHER)?;
+    cluster.create(1, TRANSACTIONAL, "3:2:1,1:3:2")?;
+    let mut work = Workload::start(cluster, bootstrap, &Load::small())?;
+    work.goes_on(PROGRESS_RECORDS)?;
     Ok(work)
 }
 
@@ -147,8 +147,8 @@ fn decommission(cluster: &mut Cluster, bootstrap: u16, id: u16) -> Result<(), St
     expect(&command(cluster, bootstrap, &line)?, "is unregistered")
 }
 
-fn finish(cluster: &Cluster, work: &mut Work, broker: u16, isr: &str) -> Result<(), String> {
-    work.goes_on(FURTHER)?;
+fn finish(cluster: &Cluster, work: &mut Workload, broker: u16, isr: &str) -> Result<(), String> {
+    work.goes_on(PROGRESS_RECORDS)?;
     println!("    {}", work.end()?);
     cluster.wait_for_leader(broker, PLAIN, "", isr)?;
     expect(

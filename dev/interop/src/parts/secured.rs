@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Command;
 
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker, milena};
+use super::server::{End, Vendor, milena};
 use super::{java, tls};
 
-const BROKERS: [(u16, Maker); 2] = [(1, Maker::Milena), (2, Maker::Kafka)];
+const BROKERS: [(u16, Vendor); 2] = [(1, Vendor::Milena), (2, Vendor::Kafka)];
 const CONTROLLER: u16 = 3;
 const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const KEYS: &str = "\
@@ -23,13 +23,13 @@ super.users=User:node;User:CN=node1,O=Example
 
 /// The short case for CI: one cluster, under a Milena controller.
 pub fn run_short() -> Result<(), String> {
-    one_cluster(java::KAFKA, Maker::Milena, tls::certificates()?.path())
+    one_cluster(java::KAFKA, Vendor::Milena, tls::certificates()?.path())
 }
 
 pub fn run() -> Result<(), String> {
     let dir = tls::certificates()?;
     for release in ["4.3.1", java::KAFKA] {
-        for controller in [Maker::Milena, Maker::Kafka] {
+        for controller in [Vendor::Milena, Vendor::Kafka] {
             one_cluster(release, controller, dir.path())?;
             println!(
                 "  {release}, controller {controller:?}: rights hold at both brokers, and each copies from the other"
@@ -39,7 +39,7 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn one_cluster(release: &str, controller: Maker, dir: &Path) -> Result<(), String> {
+fn one_cluster(release: &str, controller: Vendor, dir: &Path) -> Result<(), String> {
     let mut nodes = vec![(CONTROLLER, controller, Roles::Controller)];
     nodes.extend(BROKERS.map(|(id, maker)| (id, maker, Roles::Broker)));
     let keys = format!(

@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use super::java;
 
-const START_LIMIT: Duration = Duration::from_secs(180);
-const STOP_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The implementation to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Maker {
+pub enum Vendor {
     Milena,
     Kafka,
 }
@@ -48,24 +48,24 @@ pub struct Server {
     child: Child,
     /// The file that receives its output.
     log: PathBuf,
-    maker: Maker,
+    maker: Vendor,
 }
 
 impl Server {
     /// Starts the server and waits until its metadata lists a broker.
-    pub fn start(maker: Maker, properties: &Path, port: u16, log: &Path) -> Result<Server, String> {
+    pub fn start(maker: Vendor, properties: &Path, port: u16, log: &Path) -> Result<Server, String> {
         Server::spawn(maker, command(maker, properties)?, port, log)
     }
 
     /// Like [`Server::start`], with a custom command.
-    pub fn spawn(maker: Maker, command: Command, port: u16, log: &Path) -> Result<Server, String> {
+    pub fn spawn(maker: Vendor, command: Command, port: u16, log: &Path) -> Result<Server, String> {
         let mut server = Server::launch(maker, command, log)?;
         server.wait_until_it_serves(port)?;
         Ok(server)
     }
 
     /// Starts the server without waiting for it.
-    pub fn launch(maker: Maker, mut command: Command, log: &Path) -> Result<Server, String> {
+    pub fn launch(maker: Vendor, mut command: Command, log: &Path) -> Result<Server, String> {
         let out = File::options().create(true).append(true).open(log);
         let out = out.map_err(|e| format!("{}: {e}", log.display()))?;
         let err = out.try_clone().map_err(|e| e.to_string())?;
@@ -82,7 +82,7 @@ impl Server {
     }
 
     pub fn wait_until_it_serves(&mut self, port: u16) -> Result<(), String> {
-        let end = Instant::now() + START_LIMIT;
+        let end = Instant::now() + START_TIMEOUT;
         while !serves(port) {
             let exited = self.child.try_wait().map_err(|e| e.to_string())?;
             if let Some(status) = exited {
@@ -126,7 +126,7 @@ impl Server {
                 self.log_tail()
             ));
         }
-        let limit = Instant::now() + STOP_LIMIT;
+        let limit = Instant::now() + STOP_TIMEOUT;
         loop {
             match self.child.try_wait().map_err(|e| e.to_string())? {
                 // After SIGTERM, a JVM exits with status 128 + 15.
@@ -155,19 +155,19 @@ impl Drop for Server {
 }
 
 /// Returns the command that starts a node with a properties file.
-pub fn command(maker: Maker, properties: &Path) -> Result<Command, String> {
+pub fn command(maker: Vendor, properties: &Path) -> Result<Command, String> {
     command_of(java::KAFKA, maker, properties)
 }
 
 /// Like [`command`], for a specific Apache Kafka release.
-pub fn command_of(release: &str, maker: Maker, properties: &Path) -> Result<Command, String> {
+pub fn command_of(release: &str, maker: Vendor, properties: &Path) -> Result<Command, String> {
     let mut command = match maker {
-        Maker::Milena => {
+        Vendor::Milena => {
             let mut command = Command::new(milena()?);
             command.arg("kafka-server-start");
             command
         }
-        Maker::Kafka => kafka(release)?,
+        Vendor::Kafka => kafka(release)?,
     };
     command.arg(properties);
     Ok(command)

@@ -5,17 +5,17 @@
 use std::process::{Child, Command, Stdio};
 
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker};
+use super::server::{End, Vendor};
 use super::{examples, java};
 
-use Maker::{Kafka, Milena};
+use Vendor::{Kafka, Milena};
 
 /// This determines the duration: 100 records are produced every half second.
 const RECORDS: &str = "12000";
 const OLDER_CLIENTS: &str = "4.3.1";
 const CONTROLLER: u16 = 4;
-const BROKERS: [(u16, Maker); 3] = [(1, Milena), (2, Kafka), (3, Milena)];
-const MORE: &str = "\
+const BROKERS: [(u16, Vendor); 3] = [(1, Milena), (2, Kafka), (3, Milena)];
+const PROPERTIES: &str = "\
 offsets.topic.num.partitions=3
 offsets.topic.replication.factor=3
 share.coordinator.state.topic.num.partitions=4
@@ -29,7 +29,7 @@ const INTERNAL: [&str; 2] = ["__share_group_state", "__consumer_offsets"];
 pub fn run() -> Result<(), String> {
     let mut nodes = vec![(CONTROLLER, Milena, Roles::Controller)];
     nodes.extend(BROKERS.map(|(id, maker)| (id, maker, Roles::Broker)));
-    let mut cluster = Cluster::new(true, &nodes).with(MORE);
+    let mut cluster = Cluster::new(true, &nodes).with(PROPERTIES);
     for (id, ..) in &nodes {
         cluster.format(*id, Voters::Static)?;
         cluster.launch(*id)?;
@@ -40,7 +40,7 @@ pub fn run() -> Result<(), String> {
         .iter()
         .try_for_each(|storm| cluster.wait_for_leader(1, storm.topic, "", "1,2,3"))
         .and_then(|()| changes(&mut cluster, &mut storms));
-    let ended = moved.and_then(|()| storms.iter_mut().try_for_each(Storm::end));
+    let ended = moved.and_then(|()| storms.iter_mut().try_for_each(Workload::end));
     for storm in &mut storms {
         // It is still running if the test failed.
         let _ended = storm.child.kill();
@@ -56,17 +56,17 @@ pub fn run() -> Result<(), String> {
 }
 
 /// A producer and consumers of one client type, with a separate topic.
-struct Storm {
+struct Workload {
     topic: &'static str,
     child: Child,
 }
 
-fn storms(cluster: &Cluster) -> Result<Vec<Storm>, String> {
+fn storms(cluster: &Cluster) -> Result<Vec<Workload>, String> {
     let bootstrap = BROKERS.map(|(id, _)| cluster.broker(id)).join(",");
     let java = |topic, release| {
         let words = [bootstrap.as_str(), "storm", topic, RECORDS];
         let child = java::start_piped("ShareFacts", release, &words)?;
-        Ok::<_, String>(Storm { topic, child })
+        Ok::<_, String>(Workload { topic, child })
     };
     let program = java::root().join("dev/interop/python/shares.py");
     let python = Command::new(examples::python()?)
@@ -78,14 +78,14 @@ fn storms(cluster: &Cluster) -> Result<Vec<Storm>, String> {
     Ok(vec![
         java("java", java::KAFKA)?,
         java("older", OLDER_CLIENTS)?,
-        Storm {
+        Workload {
             topic: "librdkafka",
             child: python.map_err(|e| e.to_string())?,
         },
     ])
 }
 
-impl Storm {
+impl Workload {
     /// Waits for completion and checks that every record was accepted and not redelivered.
     fn end(&mut self) -> Result<(), String> {
         let mut output = String::new();
@@ -103,7 +103,7 @@ impl Storm {
 }
 
 /// Moves all leadership to Apache Kafka, to Milena, back to Apache Kafka, and finally to both.
-fn changes(cluster: &mut Cluster, storms: &mut [Storm]) -> Result<(), String> {
+fn changes(cluster: &mut Cluster, storms: &mut [Workload]) -> Result<(), String> {
     for maker in [Kafka, Milena, Kafka] {
         let (stays, goes): (Vec<_>, Vec<_>) = BROKERS.iter().partition(|(_, of)| *of == maker);
         for (id, _) in &goes {

@@ -6,17 +6,17 @@ use std::io::Write;
 use std::thread;
 
 use super::java;
-use super::place::Place;
-use super::server::{End, Maker, Server, milena};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server, milena};
 
 const RECORDS: &str = "200";
 const OLDER_CLIENTS: &str = "4.3.1";
 
 pub fn run() -> Result<(), String> {
     let nodes = [
-        (Maker::Kafka, java::KAFKA),
-        (Maker::Milena, java::KAFKA),
-        (Maker::Milena, OLDER_CLIENTS),
+        (Vendor::Kafka, java::KAFKA),
+        (Vendor::Milena, java::KAFKA),
+        (Vendor::Milena, OLDER_CLIENTS),
     ];
     milena()?;
     let all = nodes.map(|(maker, release)| thread::spawn(move || facts(maker, release)));
@@ -34,8 +34,8 @@ pub fn run() -> Result<(), String> {
     killed()
 }
 
-fn place() -> Result<Place, String> {
-    let place = Place::standalone()?;
+fn place() -> Result<NodeDir, String> {
+    let place = NodeDir::standalone()?;
     let properties = fs::File::options().append(true).open(place.properties());
     let more = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
                 share.coordinator.state.topic.num.partitions=4\ntransaction.state.log.replication.factor=1\n\
@@ -44,20 +44,20 @@ fn place() -> Result<Place, String> {
     written.map_err(|e| e.to_string()).map(|()| place)
 }
 
-fn begin(maker: Maker) -> Result<(Place, Server), String> {
+fn begin(maker: Vendor) -> Result<(NodeDir, Server), String> {
     let place = place()?;
     place.format(maker)?;
     let server = start(maker, &place)?;
     Ok((place, server))
 }
 
-fn start(maker: Maker, place: &Place) -> Result<Server, String> {
+fn start(maker: Vendor, place: &NodeDir) -> Result<Server, String> {
     let log = place.root.path().join("server.log");
     Server::start(maker, &place.properties(), place.port, &log)
 }
 
 /// Runs the consumers and returns their output.
-fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, String> {
+fn consumers(place: &NodeDir, release: &str, words: &[&str]) -> Result<String, String> {
     let bootstrap = place.bootstrap();
     let words = [&[bootstrap.as_str()], words].concat();
     let child = java::start_piped("ShareFacts", release, &words)?;
@@ -70,7 +70,7 @@ fn consumers(place: &Place, release: &str, words: &[&str]) -> Result<String, Str
     }
 }
 
-fn facts(maker: Maker, release: &str) -> Result<String, String> {
+fn facts(maker: Vendor, release: &str) -> Result<String, String> {
     let (place, server) = begin(maker)?;
     let output = consumers(&place, release, &["all"]);
     let output = output.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.log_tail()))?;
@@ -79,10 +79,10 @@ fn facts(maker: Maker, release: &str) -> Result<String, String> {
 }
 
 fn killed() -> Result<(), String> {
-    let (place, server) = begin(Maker::Milena)?;
+    let (place, server) = begin(Vendor::Milena)?;
     consumers(&place, java::KAFKA, &["fill", "g", "t", RECORDS])?;
     server.end(End::Killed)?;
-    let server = start(Maker::Milena, &place)?;
+    let server = start(Vendor::Milena, &place)?;
     let output = consumers(&place, java::KAFKA, &["drain", "g", "t", "100"])?;
     let expected = "drained: 100 0";
     if output.trim() != expected {

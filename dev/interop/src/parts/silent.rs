@@ -5,12 +5,12 @@ use std::fs;
 use std::process::Command;
 
 use super::java;
-use super::place::Place;
-use super::server::{End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
 use super::tls::{certificates, run_program, stores};
 
 pub fn run() -> Result<(), String> {
-    let (place, certificates) = (Place::standalone()?, certificates()?);
+    let (place, certificates) = (NodeDir::standalone()?, certificates()?);
     let [clients] = milena_testkit::free_ports();
     let (port, controller) = (place.port, place.controller());
     let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
@@ -22,9 +22,9 @@ pub fn run() -> Result<(), String> {
         stores(certificates.path(), "node1")
     );
     fs::write(place.properties(), properties).map_err(|e| e.to_string())?;
-    place.format(Maker::Milena)?;
+    place.format(Vendor::Milena)?;
     let log = place.root.path().join("milena.log");
-    let server = Server::start(Maker::Milena, &place.properties(), port, &log)?;
+    let server = Server::start(Vendor::Milena, &place.properties(), port, &log)?;
     let mut python = Command::new("python3");
     python.arg(java::root().join("dev/interop/python/silent.py"));
     python.args([clients.to_string(), server.pid().to_string()]);

@@ -26,7 +26,7 @@ use milena_raft::{
 
 use super::java;
 
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn run() -> Result<(), String> {
     for (name, initial) in [
@@ -45,7 +45,7 @@ fn now() -> Now {
     Now::from_millis(millis, millis as i64)
 }
 
-struct Place {
+struct NodeDir {
     /// Deleted on drop.
     root: tempfile::TempDir,
     port: u16,
@@ -53,7 +53,7 @@ struct Place {
     is_static: bool,
 }
 
-impl Place {
+impl NodeDir {
     fn data(&self) -> PathBuf {
         self.root.path().join("data")
     }
@@ -86,7 +86,7 @@ impl Place {
 
 fn to_and_fro(initial: InitialControllers) -> Result<(), String> {
     let [port, controller_port] = milena_testkit::free_ports();
-    let place = Place {
+    let place = NodeDir {
         root: milena_testkit::temp_dir(),
         port,
         controller_port,
@@ -105,7 +105,7 @@ fn to_and_fro(initial: InitialControllers) -> Result<(), String> {
     Ok(())
 }
 
-fn format_place(place: &Place, initial: InitialControllers) -> Result<(), String> {
+fn format_place(place: &NodeDir, initial: InitialControllers) -> Result<(), String> {
     let request = FormatRequest {
         node: BrokerId(1),
         cluster_id: "AAAAAAAAAAAAAAAAAAABzg".to_owned(),
@@ -142,7 +142,7 @@ impl Node {
     }
 
     fn stop(self) -> Result<(), String> {
-        let end = Instant::now() + START_LIMIT;
+        let end = Instant::now() + START_TIMEOUT;
         self.kill("-TERM");
         while Path::new(&format!("/proc/{}", self.0)).exists() {
             if Instant::now() > end {
@@ -163,7 +163,7 @@ impl Drop for Node {
 }
 
 /// Starts Apache Kafka, waits until its broker is unfenced in this epoch, and stops it.
-fn kafka_lives(place: &Place, epoch: i32) -> Result<(), String> {
+fn kafka_lives(place: &NodeDir, epoch: i32) -> Result<(), String> {
     let log = place.root.path().join(format!("node{epoch}.log"));
     let pid = java::script(&[
         java::KAFKA,
@@ -172,7 +172,7 @@ fn kafka_lives(place: &Place, epoch: i32) -> Result<(), String> {
         &log.display().to_string(),
     ])?;
     let node = Node(pid.trim().parse().map_err(|_| format!("no pid: {pid}"))?);
-    let end = Instant::now() + START_LIMIT;
+    let end = Instant::now() + START_TIMEOUT;
     loop {
         let leads = batches(place)?
             .iter()
@@ -202,7 +202,7 @@ fn unfences(batch: &MetadataBatch) -> bool {
 }
 
 /// Returns every batch of the log in order, except one that is still being written.
-fn batches(place: &Place) -> Result<Vec<MetadataBatch>, String> {
+fn batches(place: &NodeDir) -> Result<Vec<MetadataBatch>, String> {
     let mut segments: Vec<PathBuf> = fs::read_dir(place.partition())
         .map_err(|e| e.to_string())?
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -218,7 +218,7 @@ fn batches(place: &Place) -> Result<Vec<MetadataBatch>, String> {
 }
 
 /// Checks that Apache Kafka's log starts with the records of Milena's bootstrap snapshot, in order.
-fn check_first_records(place: &Place) -> Result<(), String> {
+fn check_first_records(place: &NodeDir) -> Result<(), String> {
     let batches = batches(place)?;
     let first = batches.first().ok_or("Apache Kafka wrote nothing")?;
     let expected = if place.is_static { 1 } else { 3 };
@@ -240,7 +240,7 @@ fn check_first_records(place: &Place) -> Result<(), String> {
 }
 
 /// `kafka-dump-log` on segments, snapshots and indexes.
-fn dump(place: &Place) -> Result<(), String> {
+fn dump(place: &NodeDir) -> Result<(), String> {
     let entries = fs::read_dir(place.partition()).map_err(|e| e.to_string())?;
     let paths: Vec<PathBuf> = entries
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -301,7 +301,7 @@ struct Replica {
 }
 
 /// Opens Apache Kafka's log, wins `epoch` and appends. With `trim`, it deletes the log before the snapshot.
-fn we_live(place: &Place, epoch: i32, trim: bool) -> Result<(), String> {
+fn we_live(place: &NodeDir, epoch: i32, trim: bool) -> Result<(), String> {
     let mut replica = Replica::open(place)?;
     let active = replica.active.ok_or("we did not win an epoch")?;
     if active.0 != epoch {
@@ -334,7 +334,7 @@ fn we_live(place: &Place, epoch: i32, trim: bool) -> Result<(), String> {
 }
 
 impl Replica {
-    fn open(place: &Place) -> Result<Replica, String> {
+    fn open(place: &NodeDir) -> Result<Replica, String> {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let (data, partition) = (place.data(), place.partition());
         let options = MetadataLogOptions::default();

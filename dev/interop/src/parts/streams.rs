@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::place::Place;
-use super::server::{End, Maker, Server, milena};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server, milena};
 use super::tool_host::ToolHost;
 
 /// An application with its input, its expected output and its client release.
@@ -33,7 +33,7 @@ const JOINS: Application = Application {
     release: java::KAFKA,
 };
 const OLDER_CLIENTS: &str = "4.3.1";
-const IN_TIME: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 const SETTINGS: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
                         group.streams.initial.rebalance.delay.ms=500\n";
 /// The `kafka-streams-groups` commands that run while the application is active.
@@ -50,10 +50,10 @@ const COMMANDS: &[&str] = &[
 ];
 
 /// The sequences of implementations that coordinate the group on the same directory.
-const RUNS: &[[Maker; 3]] = &[
-    [Maker::Kafka; 3],
-    [Maker::Milena; 3],
-    [Maker::Milena, Maker::Kafka, Maker::Milena],
+const RUNS: &[[Vendor; 3]] = &[
+    [Vendor::Kafka; 3],
+    [Vendor::Milena; 3],
+    [Vendor::Milena, Vendor::Kafka, Vendor::Milena],
 ];
 
 pub fn run() -> Result<(), String> {
@@ -70,7 +70,7 @@ pub fn run() -> Result<(), String> {
         ..of
     });
     for application in [JOINS].iter().chain(&older) {
-        let worked = work(application, &[Maker::Milena; 3]);
+        let worked = work(application, &[Vendor::Milena; 3]);
         worked.map_err(|reason| {
             let Application {
                 program, release, ..
@@ -82,14 +82,14 @@ pub fn run() -> Result<(), String> {
 }
 
 /// Runs the application and returns its final view of the group.
-fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
-    let place = Place::standalone()?;
+fn work(of: &Application, makers: &[Vendor; 3]) -> Result<String, String> {
+    let place = NodeDir::standalone()?;
     let file = OpenOptions::new().append(true).open(place.properties());
     file.and_then(|mut file| file.write_all(SETTINGS.as_bytes()))
         .map_err(|e| e.to_string())?;
     place.format(makers[0])?;
     let log = place.root.path().join("server.log");
-    let start = |maker: Maker| Server::start(maker, &place.properties(), place.port, &log);
+    let start = |maker: Vendor| Server::start(maker, &place.properties(), place.port, &log);
     let mut server = start(makers[0])?;
     let began = Instant::now();
     let state = place.root.path().join("state").display().to_string();
@@ -116,7 +116,7 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
             }
             None if line.starts_with("group ") => {
                 group = line;
-                if makers[at] == Maker::Milena && of.release == java::KAFKA {
+                if makers[at] == Vendor::Milena && of.release == java::KAFKA {
                     compare_tools(&place)?;
                 }
                 drop(application.stdin.take());
@@ -124,7 +124,7 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
             None if line == "done" => done = true,
             None => return Err(format!("{line}\n-- the broker said:\n{}", server.log_tail())),
         }
-        if began.elapsed() > IN_TIME {
+        if began.elapsed() > WAIT_TIMEOUT {
             // It may already have exited.
             let _ended = application.kill();
             return Err(format!(
@@ -149,7 +149,7 @@ fn work(of: &Application, makers: &[Maker; 3]) -> Result<String, String> {
 }
 
 /// Checks that Kafka's and Milena's tools print the same for a group on Milena.
-fn compare_tools(place: &Place) -> Result<(), String> {
+fn compare_tools(place: &NodeDir) -> Result<(), String> {
     let mut kafka = ToolHost::start(java::KAFKA)?;
     let (tool, bootstrap) = ("kafka-streams-groups", place.bootstrap());
     // Kafka prints in hash order.

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::image::{contain, make_root};
 use super::java;
-use super::server::{End, Maker, Server, command, with_options};
+use super::server::{End, Vendor, Server, command, with_options};
 use super::tool_host::ToolHost;
 use super::zookeeper::{NEW, OLD, ZooKeeper, tool, wait};
 
@@ -16,7 +16,7 @@ pub mod killed;
 pub mod secured;
 
 /// The script to run in the container that takes over the volume.
-const USE: &str = r#"set -e
+const CHECK_SCRIPT: &str = r#"set -e
 timeout 80 cub kafka-ready -b localhost:9092 1 70
 at="--bootstrap-server localhost:9092"
 all="--topic plain --from-beginning --max-messages 301 --timeout-ms 60000 --isolation-level read_committed"
@@ -87,7 +87,7 @@ impl OldBroker {
             .arg(self.file());
         let command = with_options(command, &self.options);
         let log = self.dir.join("old.log");
-        self.running = Some(Server::spawn(Maker::Kafka, command, self.port, &log)?);
+        self.running = Some(Server::spawn(Vendor::Kafka, command, self.port, &log)?);
         Ok(())
     }
 
@@ -105,9 +105,9 @@ impl OldBroker {
 
     /// Starts Milena on the same properties file and directories.
     pub fn start_milena(&mut self) -> Result<(), String> {
-        let command = with_options(command(Maker::Milena, &self.file())?, &self.options);
+        let command = with_options(command(Vendor::Milena, &self.file())?, &self.options);
         let log = self.dir.join("milena.log");
-        self.running = Some(Server::launch(Maker::Milena, command, &log)?);
+        self.running = Some(Server::launch(Vendor::Milena, command, &log)?);
         Ok(())
     }
 
@@ -218,7 +218,7 @@ fn classic() -> Result<(), String> {
         "KAFKA_ADVERTISED_HOST_NAME=127.0.0.1",
         "KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181",
     ];
-    let output = contain(&root, "start-kafka.sh", USE, &variables)?;
+    let output = contain(&root, "start-kafka.sh", CHECK_SCRIPT, &variables)?;
     for expected in [
         "kafka-logs-9a8b7c6d5e4f",
         "found an Apache Kafka cluster",

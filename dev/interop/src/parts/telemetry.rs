@@ -8,11 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::dashboards::page::{self, Page};
-use super::place::Place;
-use super::server::{End, Maker, Server, milena};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server, milena};
 use super::{responses, java};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// A client's final push is retained for three intervals, which must last until the other client has exited.
 const INTERVAL_MS: &str = "20000";
 const RECORDS: usize = 100;
@@ -20,14 +20,14 @@ const PAUSE: Duration = Duration::from_millis(30);
 
 pub fn run() -> Result<(), String> {
     responses::compare(&["telemetry"])?;
-    let place = Place::standalone()?;
+    let place = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     let file = File::options().append(true).open(place.properties());
     let written = file.and_then(|mut file| writeln!(file, "metrics.listener=localhost:{port}"));
     written.map_err(|error| error.to_string())?;
-    place.format(Maker::Milena)?;
+    place.format(Vendor::Milena)?;
     let log = place.root.path().join("milena.log");
-    let server = Server::start(Maker::Milena, &place.properties(), place.port, &log)?;
+    let server = Server::start(Vendor::Milena, &place.properties(), place.port, &log)?;
     let bootstrap = place.bootstrap();
     subscribe(&bootstrap)?;
     work("kafka-console-producer", &bootstrap, &[])?;
@@ -97,7 +97,7 @@ fn value(page: &Page, name: &str) -> f64 {
 
 /// Waits until `holds` accepts the page, and returns the number of client series.
 fn wait_for(port: u16, holds: impl Fn(&Page) -> bool) -> Result<usize, String> {
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let page = page::get(port)?;
         let of_clients = page.keys().filter(|s| s.name.starts_with("kafka_client_"));

@@ -68,7 +68,7 @@ const STARTED: &str = "Kafka Server started";
 const ZOOKEEPER_STARTED: &str = r"\[KafkaServer id=1\] started";
 
 /// The first request follows the ready line at once, and is not retried.
-const USE: &str = r#"milena container health
+const CHECK_SCRIPT: &str = r#"milena container health
 cub kafka-ready -b localhost:9093 1 0
 test "$(ps -o uid= -C milena | sort -n | tail -1)" -eq 1000
 at="--bootstrap-server localhost:9092 --topic test"
@@ -213,7 +213,7 @@ pub fn replay(root: &Path, module: &Module) -> Result<(), String> {
     });
     let wait =
         format!("timeout 60 sh -c 'until grep -qs \"{ready}\" /tmp/stdout; do sleep .05; done'");
-    let checks = format!("set -ex\n{wait}\n{USE}\n{check}\n{MAPPED}");
+    let checks = format!("set -ex\n{wait}\n{CHECK_SCRIPT}\n{check}\n{MAPPED}");
     let output = contain(
         root,
         "sh /tmp/start",

@@ -7,14 +7,14 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::server::{End, Maker, Server, command, milena};
+use super::server::{End, Vendor, Server, command, milena};
 use super::{java, kafka_python};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAB0Q";
 const TIMEOUT: Duration = Duration::from_secs(90);
 const LINES: usize = 1000;
 /// The timeout for one run of kcat, in seconds.
-const LIMIT: &str = "30";
+const TIMEOUT_SECONDS: &str = "30";
 
 /// Creates a CA and certificates for each node and a client. The client's is version 1, the default of OpenSSL 3.0.
 const CERTIFICATES: &str = "
@@ -75,8 +75,8 @@ impl Cluster {
         let voters = format!("1@localhost:{first},2@localhost:{second}");
         let mut nodes = Vec::new();
         for (maker, id, port, controller_port) in [
-            (Maker::Milena, 1, one, first),
-            (Maker::Kafka, 2, two, second),
+            (Vendor::Milena, 1, one, first),
+            (Vendor::Kafka, 2, two, second),
         ] {
             let path = root.path().join(format!("node{id}.properties"));
             let data = root.path().join(format!("data{id}"));
@@ -229,7 +229,7 @@ impl Cluster {
     fn kcat(&self, node: usize, words: &[&str], typed: &str) -> Result<String, String> {
         let mut kcat = Command::new("timeout");
         kcat.args([
-            LIMIT,
+            TIMEOUT_SECONDS,
             "kcat",
             "-b",
             &format!("localhost:{}", self.ports[node]),

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::place::Place;
-use super::server::{End, Maker, Server, milena};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server, milena};
 use super::tool_host::{ToolOutput, ToolHost};
 
 const MODULES: &str = "org.apache.kafka.common.security";
@@ -22,8 +22,8 @@ enum Tools {
 
 pub fn run() -> Result<(), String> {
     let mut java = ToolHost::start(java::KAFKA)?;
-    let expected = results_on(Maker::Kafka, &mut java)?;
-    let actual = results_on(Maker::Milena, &mut java)?;
+    let expected = results_on(Vendor::Kafka, &mut java)?;
+    let actual = results_on(Vendor::Milena, &mut java)?;
     if actual != expected {
         return Err(format!(
             "tools are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
@@ -34,8 +34,8 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn results_on(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
-    let place = Place::standalone()?;
+fn results_on(maker: Vendor, java: &mut ToolHost) -> Result<String, String> {
+    let place = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     let path = place.properties();
     let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
@@ -67,7 +67,7 @@ fn results_on(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
     ];
     let add = [&add[..], &["--operation", "Describe", "--topic", "carols"]].concat();
     java.ok("kafka-acls", &add, "")?;
-    let mut life = Life {
+    let mut life = Lifecycle {
         address: format!("127.0.0.1:{port}"),
         place: &place,
         java,
@@ -82,14 +82,14 @@ fn results_on(maker: Maker, java: &mut ToolHost) -> Result<String, String> {
     Ok(transcript)
 }
 
-struct Life<'a> {
+struct Lifecycle<'a> {
     address: String,
-    place: &'a Place,
+    place: &'a NodeDir,
     java: &'a mut ToolHost,
     transcript: String,
 }
 
-impl Life<'_> {
+impl Lifecycle<'_> {
     fn live(&mut self, tools: Tools) -> Result<(), String> {
         let owner = ["--owner-principal", "User:carol"];
         let create = [

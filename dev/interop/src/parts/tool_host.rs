@@ -11,7 +11,7 @@ use super::java;
 /// The timeout for a tool, in milliseconds. On timeout, the whole process exits.
 const TOOL_MS_MAX: u32 = 90_000;
 /// The exit status of a tool that timed out.
-const LATE: i32 = 124;
+const TIMED_OUT: i32 = 124;
 /// A fallback in case the process fails to enforce that timeout itself.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(TOOL_MS_MAX as u64 + 30_000);
 
@@ -71,7 +71,7 @@ impl ToolHost {
         let output = self.outputs.recv_timeout(RESPONSE_TIMEOUT);
         let output = output.map_err(|e| format!("{tool} {} {words:?}: {e}", self.version))?;
         match output.status {
-            LATE => Err(format!(
+            TIMED_OUT => Err(format!(
                 "{tool} {} {words:?} does not end:\n{}{}",
                 self.version, output.out, output.err
             )),

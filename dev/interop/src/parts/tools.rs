@@ -10,11 +10,11 @@ use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::server::{End, Maker, Server, milena};
+use super::server::{End, Vendor, Server, milena};
 use super::tool_host::ToolHost;
 
 const PORT: u16 = 9092;
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const CREATE: &str = "kafka-topics.sh --create --bootstrap-server localhost:9092 --replication-factor 1 --partitions 1 --topic test";
 const LIST: &str = "kafka-topics.sh --list --bootstrap-server localhost:9092";
 const DELETE: &str = "kafka-topics.sh --delete --bootstrap-server localhost:9092 --topic test";
@@ -23,7 +23,7 @@ const PRODUCE: &str =
 const CONSUME: &str = "kafka-console-consumer.sh --bootstrap-server localhost:9092 --topic loan_request --from-beginning";
 
 /// Lines whose output is the same from our tool and from Kafka's 4.4.0.
-const SAME: &[&str] = &[
+const COMPARED_COMMANDS: &[&str] = &[
     LIST,
     "kafka-topics.sh --describe --bootstrap-server localhost:9092 --topic loan_request",
     "kafka-topics.sh --list --bootstrap-server localhost:9092 --exclude-internal",
@@ -41,13 +41,13 @@ pub fn run() -> Result<(), String> {
         ));
     }
     let place = milena_testkit::temp_dir();
-    let ours = Ours {
+    let ours = Scripts {
         milena: milena()?,
         place: place.path().to_owned(),
     };
     let log = place.path().join("milena.log");
     let server = Server::spawn(
-        Maker::Milena,
+        Vendor::Milena,
         ours.command("kafka-server-start.sh"),
         PORT,
         &log,
@@ -57,29 +57,29 @@ pub fn run() -> Result<(), String> {
     server.end(End::Clean)
 }
 
-fn check(ours: &Ours) -> Result<(), String> {
+fn check(ours: &Scripts) -> Result<(), String> {
     let mut written = ours.lines()?;
     println!("  our tools: {} records there and back", written.len());
     let mut kafka = ToolHost::start(java::KAFKA)?;
     theirs(&mut kafka, java::KAFKA, &mut written)?;
-    for line in SAME {
+    for line in COMPARED_COMMANDS {
         same(ours, &mut kafka, line)?;
     }
     println!(
         "  {} lines say the same by our tools as by Kafka's 4.4.0",
-        SAME.len()
+        COMPARED_COMMANDS.len()
     );
     drop(kafka);
     theirs(&mut ToolHost::start("2.5.0")?, "2.5.0", &mut written)
 }
 
 /// The scripts in `bin`.
-struct Ours {
+struct Scripts {
     milena: PathBuf,
     place: PathBuf,
 }
 
-impl Ours {
+impl Scripts {
     fn command(&self, line: &str) -> Command {
         let bin = std::path::absolute(java::root().join("bin")).unwrap_or_default();
         let mut words = line.split(' ');
@@ -147,7 +147,7 @@ impl Ours {
                 let _ = sender.send(line);
             }
         });
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + TIMEOUT;
         let mut read = Vec::new();
         while read.len() < count {
             let left = end.saturating_duration_since(Instant::now());
@@ -196,7 +196,7 @@ fn theirs(tools: &mut ToolHost, version: &str, written: &mut Vec<String>) -> Res
     Ok(())
 }
 
-fn same(ours: &Ours, kafka: &mut ToolHost, line: &str) -> Result<(), String> {
+fn same(ours: &Scripts, kafka: &mut ToolHost, line: &str) -> Result<(), String> {
     let we = ours.run(line)?;
     let words: Vec<&str> = line.split(' ').collect();
     let they = kafka
@@ -227,11 +227,11 @@ fn expect(line: &str, output: &str, expected: &str) -> Result<(), String> {
 }
 
 /// A child process that is killed on drop.
-struct Running(Child);
+struct KillOnDrop(Child);
 
-impl Running {
+impl KillOnDrop {
     fn wait(&mut self, line: &str) -> Result<(), String> {
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + TIMEOUT;
         loop {
             match self.0.try_wait().map_err(|e| e.to_string())? {
                 Some(status) if status.success() => return Ok(()),
@@ -243,16 +243,16 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-fn spawn(command: &mut Command) -> Result<Running, String> {
+fn spawn(command: &mut Command) -> Result<KillOnDrop, String> {
     let child = command.spawn().map_err(|e| format!("{command:?}: {e}"))?;
-    Ok(Running(child))
+    Ok(KillOnDrop(child))
 }
 
 /// Runs a command and returns its output. It writes to a file, so that a full pipe cannot block it.

@@ -6,8 +6,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use super::place::Place;
-use super::server::{End, Maker, Server};
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
 use super::{java, python};
 
 const KAFKAJS: &str = "kafkajs@2.2.4";
@@ -15,14 +15,14 @@ const KAFKAJS: &str = "kafkajs@2.2.4";
 const PROPERTIES: &str =
     "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n";
 /// The timeout for one program, in seconds.
-const LIMIT: &str = "180";
+const TIMEOUT_SECONDS: &str = "180";
 
 pub fn run() -> Result<(), String> {
     let requirements = java::root().join("dev/interop/usage/requirements.txt");
     let python = python::with("usage-venv", &requirements, "aiokafka")?;
     let modules = node_modules()?;
-    let theirs = Broker::start(Maker::Kafka)?;
-    let ours = Broker::start(Maker::Milena)?;
+    let theirs = Broker::start(Vendor::Kafka)?;
+    let ours = Broker::start(Vendor::Milena)?;
     let node = PathBuf::from("node");
     let programs = [
         ("confluent.py", &python),
@@ -60,13 +60,13 @@ fn node_modules() -> Result<PathBuf, String> {
 }
 
 struct Broker {
-    place: Place,
+    place: NodeDir,
     server: Server,
 }
 
 impl Broker {
-    fn start(maker: Maker) -> Result<Broker, String> {
-        let place = Place::standalone()?;
+    fn start(maker: Vendor) -> Result<Broker, String> {
+        let place = NodeDir::standalone()?;
         let file = File::options().append(true).open(place.properties());
         let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
         written.map_err(|e| e.to_string())?;
@@ -78,7 +78,7 @@ impl Broker {
 
     fn program(&self, runtime: &Path, name: &str, modules: &Path) -> Result<Child, String> {
         let mut command = Command::new("timeout");
-        command.args(["--kill-after=5", LIMIT]).arg(runtime);
+        command.args(["--kill-after=5", TIMEOUT_SECONDS]).arg(runtime);
         command.arg(java::root().join("dev/interop/usage").join(name));
         command
             .arg(self.place.bootstrap())

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::java;
-use super::server::{End, Maker, Server, command, milena};
+use super::server::{End, Vendor, Server, command, milena};
 use super::tool_host::ToolHost;
 
 /// The release in wurstmeister/zookeeper, and the last one that Apache Kafka shipped.
@@ -47,7 +47,7 @@ impl ZooKeeper {
         command.args([self.version, "run", &self.port.to_string()]);
         command.arg(&self.dir);
         let log = self.dir.join("log");
-        self.running = Some(Server::launch(Maker::Kafka, command, &log)?);
+        self.running = Some(Server::launch(Vendor::Kafka, command, &log)?);
         let port = self.port;
         let is_listening = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
         wait("ZooKeeper serves", is_listening)
@@ -109,8 +109,8 @@ impl Node {
         // Only the log of this run may be used to detect readiness.
         let log = self.dir.join("log");
         let _ = fs::remove_file(&log);
-        let command = command(Maker::Milena, &file)?;
-        self.running = Some(Server::launch(Maker::Milena, command, &log)?);
+        let command = command(Vendor::Milena, &file)?;
+        self.running = Some(Server::launch(Vendor::Milena, command, &log)?);
         Ok(())
     }
 

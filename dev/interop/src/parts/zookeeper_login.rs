@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::java;
 use super::kerberos::realm::{self, Realm, by_keytab};
-use super::server::{End, Maker, Server, command};
+use super::server::{End, Vendor, Server, command};
 use super::zookeeper::{NEW, OLD};
 
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -183,7 +183,7 @@ pub fn start<const N: usize>(
         .args([version, "run", &ports[0].to_string()])
         .arg(&data);
     command.env("JAVA_TOOL_OPTIONS", options);
-    let server = Server::launch(Maker::Kafka, command, &data.join("log"))?;
+    let server = Server::launch(Vendor::Kafka, command, &data.join("log"))?;
     let end = Instant::now() + TIMEOUT;
     while std::net::TcpStream::connect(("127.0.0.1", ports[0])).is_err() {
         if Instant::now() > end {
@@ -205,9 +205,9 @@ fn node(dir: &Path, name: &str, keys: &str, options: &str) -> Result<Server, Str
             data.display()
         ),
     )?;
-    let mut command = command(Maker::Milena, &file)?;
+    let mut command = command(Vendor::Milena, &file)?;
     command.env("KAFKA_OPTS", options);
-    Server::launch(Maker::Milena, command, &dir.join(format!("{name}.log")))
+    Server::launch(Vendor::Milena, command, &dir.join(format!("{name}.log")))
 }
 
 fn wait_for_log(server: &Server, text: &str) -> Result<(), String> {

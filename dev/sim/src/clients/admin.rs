@@ -10,9 +10,9 @@ use milena_protocol::{
 };
 
 use super::share_member::SHARE_GROUP;
-use super::{AGAIN, Actor, Cx, jobs, orders};
+use super::{RETRY_BACKOFF, Actor, Cx, jobs, orders};
 use crate::partition_checks::{Check, PartitionChecks};
-use crate::plan::{KEYED_TOPIC, PASSING_TOPIC, SECOND, Shape, Time, UNCLEAN_TOPIC};
+use crate::plan::{KEYED_TOPIC, TRANSIENT_TOPIC, SECOND, Shape, Time, UNCLEAN_TOPIC};
 
 /// A topic and its configs.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub fn topics(shape: &Shape) -> Vec<NewTopic> {
     let numbered = numbered.map(|(at, partitions)| plain(topic_name(at), *partitions));
     let mut topics: Vec<NewTopic> = numbered.collect();
     if shape.has_passing_topic {
-        topics.push(plain(PASSING_TOPIC.to_owned(), 1));
+        topics.push(plain(TRANSIENT_TOPIC.to_owned(), 1));
     }
     if shape.tiered.is_some_and(|tiered| tiered.has_unclean_topic) {
         let mut topic = plain(UNCLEAN_TOPIC.to_owned(), 1);
@@ -77,7 +77,7 @@ const COMPACTED: &[(&str, &str)] = &[
 ];
 
 /// No request is in transit for longer, even on a partitioned connection.
-const COMES_WITHIN: Time = 20 * SECOND;
+const IN_TRANSIT_MAX: Time = 20 * SECOND;
 
 /// An admin operation.
 #[derive(Clone, Debug)]
@@ -87,11 +87,11 @@ pub enum AdminOp {
     Create(NewTopic),
     Delete(Uuid),
     /// Deletes a partition's records before an offset, through its leader.
-    Trim(usize, TopicPartition, i64),
+    DeleteRecords(usize, TopicPartition, i64),
     /// Topic, key and value.
     Configure(&'static str, &'static str, &'static str),
     /// Increases a topic's partition count to this number.
-    Grow(String, i32),
+    CreatePartitions(String, i32),
     Elect,
     Permit {
         may_see: bool,
@@ -146,9 +146,9 @@ impl Admin {
             }
             AdminOp::Delete(..) => matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicId)),
             AdminOp::ConfigureShareGroup(..) => code == Some(ErrorCode::None),
-            AdminOp::Trim(..) | AdminOp::Configure(..) => {
+            AdminOp::DeleteRecords(..) | AdminOp::Configure(..) => {
                 if !has_response {
-                    self.deletes_after = cx.now + COMES_WITHIN;
+                    self.deletes_after = cx.now + IN_TRANSIT_MAX;
                 }
                 true
             }
@@ -163,7 +163,7 @@ pub fn topic_name(at: usize) -> String {
 
 impl Actor for Admin {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         if self.in_flight {
             return Ok(());
         }
@@ -176,7 +176,7 @@ impl Actor for Admin {
         match op {
             AdminOp::Create(topic) => cx.send(node, orders::creation(topic), 7, tag),
             AdminOp::Delete(topic_id) => cx.send(node, orders::deletion(*topic_id), 6, tag),
-            AdminOp::Trim(leader, name, offset) => {
+            AdminOp::DeleteRecords(leader, name, offset) => {
                 let request = orders::trimming(&name.topic, name.partition, *offset);
                 cx.send(*leader, request, 2, tag);
             }
@@ -186,7 +186,7 @@ impl Actor for Admin {
             AdminOp::ConfigureShareGroup(key, value) => {
                 cx.send(node, orders::group_setting(SHARE_GROUP, key, value), 1, tag);
             }
-            AdminOp::Grow(topic, count) => cx.send(node, orders::growth(topic, *count), 3, tag),
+            AdminOp::CreatePartitions(topic, count) => cx.send(node, orders::growth(topic, *count), 3, tag),
             AdminOp::Elect => cx.send(node, orders::election(), 2, tag),
             AdminOp::Permit { may_see: true } => cx.send(node, orders::permission(), 3, tag),
             AdminOp::Permit { may_see: false } => cx.send(node, orders::no_permission(), 3, tag),
@@ -246,7 +246,7 @@ fn code_of(op: &AdminOp, response: RawResponse) -> Option<ErrorCode> {
             let decoded = response.decode::<DeleteTopicsRequest>().ok()?;
             decoded.responses.first()?.error_code
         }
-        AdminOp::Trim(..) => {
+        AdminOp::DeleteRecords(..) => {
             let decoded = response.decode::<DeleteRecordsRequest>().ok()?;
             decoded.topics.first()?.partitions.first()?.error_code
         }

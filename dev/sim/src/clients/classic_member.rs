@@ -24,7 +24,7 @@ const REBALANCE_MS: i32 = 3000;
 const SESSION_MS: i32 = 6000;
 pub const SESSION: Time = SESSION_MS as Time * MILLI;
 /// One in this many heartbeats is replaced by leaving the group.
-const LEAVES: u64 = 40;
+const LEAVE_ONE_IN: u64 = 40;
 
 /// The next request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ enum Step {
     Join,
     /// Carries all members' assignments if this member is the leader.
     Sync(Vec<(Str, Bytes)>),
-    Beat,
+    Heartbeat,
     Leave,
 }
 
@@ -62,7 +62,7 @@ impl ClassicMember {
     /// The generation of its assignment, or zero if it has none.
     pub fn epoch(&self) -> i32 {
         match self.step {
-            Step::Beat | Step::Leave => self.generation,
+            Step::Heartbeat | Step::Leave => self.generation,
             Step::Join | Step::Sync(_) => 0,
         }
     }
@@ -76,11 +76,11 @@ impl ClassicMember {
     }
 
     pub fn send_next(&mut self, node: usize, tag: u64, view: &View, cx: &mut Cx<'_>) {
-        if self.step == Step::Beat {
+        if self.step == Step::Heartbeat {
             let known = view.partitions_of(&self.topics).len();
             if self.shared.is_some_and(|shared| shared != known) {
                 self.step = Step::Join;
-            } else if cx.prng.chance(1, LEAVES) {
+            } else if cx.prng.chance(1, LEAVE_ONE_IN) {
                 self.step = Step::Leave;
             }
         }
@@ -104,7 +104,7 @@ impl ClassicMember {
                 };
                 cx.send(node, request, 5, tag);
             }
-            Step::Beat => {
+            Step::Heartbeat => {
                 let request = HeartbeatRequest {
                     group_id,
                     generation_id: self.generation,
@@ -164,12 +164,12 @@ impl ClassicMember {
                 let decoded = response.decode::<SyncGroupRequest>().unwrap_or_default();
                 let code = super::member::code(decoded.error_code);
                 if code.is_none() {
-                    self.step = Step::Beat;
+                    self.step = Step::Heartbeat;
                     brought = Some(partitions(decoded.assignment, view));
                 }
                 code
             }
-            Step::Beat => {
+            Step::Heartbeat => {
                 let decoded = response.decode::<HeartbeatRequest>();
                 super::member::code(decoded.unwrap_or_default().error_code)
             }

@@ -8,7 +8,7 @@ use milena_protocol::FetchRequest;
 use milena_testkit::history::{Op, Outcome, Step};
 
 use super::reader::{FETCH_VERSION, Reader};
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View, requests};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View, requests};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
@@ -83,7 +83,7 @@ impl Actor for Consumer {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
         self.fetch(cx);
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 

@@ -9,18 +9,18 @@ use milena_metadata::Image;
 use milena_protocol::metadata_request::MetadataRequestTopic;
 use milena_protocol::{MetadataRequest, Str};
 
-use super::{AGAIN, Actor, Cx, METADATA_VERSION};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_VERSION};
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::Time;
 
 /// The guest's permission according to each node's published metadata.
 #[derive(Default)]
 pub struct PublishedAcls {
-    nodes: BTreeMap<usize, Shown>,
+    nodes: BTreeMap<usize, AclState>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Shown {
+struct AclState {
     life: u32,
     may_see: bool,
     /// The number of changes since the node started.
@@ -30,7 +30,7 @@ struct Shown {
 impl PublishedAcls {
     pub fn published(&mut self, node: usize, life: u32, image: &Image) {
         let may_see = !image.security.acls.is_empty();
-        let first = Shown {
+        let first = AclState {
             life,
             may_see,
             changes: 0,
@@ -50,7 +50,7 @@ pub struct Guest {
     brokers: Vec<usize>,
     topic: String,
     /// The target node, and its ACL state when the request was sent.
-    in_flight: Option<(usize, Option<Shown>)>,
+    in_flight: Option<(usize, Option<AclState>)>,
     wake: Time,
     checked: u64,
 }
@@ -69,7 +69,7 @@ impl Guest {
 
 impl Actor for Guest {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         if self.in_flight.is_none() {
             let node = cx.any(&self.brokers);
             self.in_flight = Some((node, cx.acls.nodes.get(&node).copied()));

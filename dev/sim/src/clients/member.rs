@@ -21,7 +21,7 @@ use super::classic_member::ClassicMember;
 use super::coordinators::{Coordinators, GROUP};
 use super::ledger::{Ledger, MemberAssignment};
 use super::reader::{FETCH_VERSION, Reader};
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
@@ -36,7 +36,7 @@ enum MemberRequest {
     /// A request of the classic protocol.
     ClassicMember(usize),
     /// An offset fetch, with the smallest valid result for each partition.
-    Recall(Vec<(TopicIdPartition, i64)>),
+    OffsetFetch(Vec<(TopicIdPartition, i64)>),
     Commit(Vec<(TopicIdPartition, i64)>),
     Fetch,
 }
@@ -116,7 +116,7 @@ impl Member {
             let new: Vec<TopicIdPartition> = new.map(|(id, _)| *id).collect();
             cx.send(coordinator, self.recall(&new), 10, tag);
             let ledger = self.ledger.borrow();
-            MemberRequest::Recall(new.iter().map(|id| (*id, ledger.least(*id))).collect())
+            MemberRequest::OffsetFetch(new.iter().map(|id| (*id, ledger.least(*id))).collect())
         } else if let Some(moved) = self.moved().filter(|_| cx.now >= self.commit_at) {
             cx.send(coordinator, self.commit(&moved), 10, tag);
             self.ledger.borrow_mut().tries(&moved);
@@ -271,7 +271,7 @@ impl Member {
         coordinator: usize,
         response: RawResponse,
         now: Time,
-    ) -> Result<ErrorCode, crate::partition_checks::Broken> {
+    ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         let classic = self.classic.as_mut().expect("it was asked for it");
         let (code, brought) = classic.take(response, &self.view);
         self.name = classic.member.clone();
@@ -297,7 +297,7 @@ impl Member {
         &mut self,
         least: &[(TopicIdPartition, i64)],
         decoded: OffsetFetchResponse,
-    ) -> Result<ErrorCode, crate::partition_checks::Broken> {
+    ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         let Some(group) = decoded.groups.into_iter().next() else {
             return Ok(ErrorCode::UnknownServerError);
         };
@@ -346,7 +346,7 @@ impl Member {
         &mut self,
         decoded: FetchResponse,
         cx: &Cx<'_>,
-    ) -> Result<ErrorCode, crate::partition_checks::Broken> {
+    ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         for topic in decoded.responses {
             for data in topic.partitions {
                 let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
@@ -366,7 +366,7 @@ impl Member {
         sent_at: Time,
         response: Option<RawResponse>,
         cx: &Cx<'_>,
-    ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
+    ) -> Result<Option<ErrorCode>, crate::partition_checks::Violation> {
         let Some(response) = response else {
             if let MemberRequest::Commit(moved) = request {
                 self.ledger.borrow_mut().lost(moved);
@@ -386,7 +386,7 @@ impl Member {
             MemberRequest::ClassicMember(coordinator) => {
                 self.assigned_by_leader(*coordinator, response, cx.now)?
             }
-            MemberRequest::Recall(least) => {
+            MemberRequest::OffsetFetch(least) => {
                 let decoded = response.decode::<OffsetFetchRequest>();
                 self.recalled(least, decoded.unwrap_or_default())?
             }
@@ -412,7 +412,7 @@ impl Actor for Member {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
         self.go_on(cx);
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 
@@ -421,7 +421,7 @@ impl Actor for Member {
             self.view.learn(response, cx.now);
         } else if Coordinators::owns_tag(tag) {
             let found = self.coordinators.learn(tag, response);
-            self.again_at = cx.now + if found { 0 } else { AGAIN };
+            self.again_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
         } else if let Some((_, at, request)) = self.in_flight.take_if(|(known, ..)| *known == tag) {
             match self.take(&request, at, response, cx)? {
                 Some(ErrorCode::None) => {}
@@ -444,7 +444,7 @@ impl Actor for Member {
                         cx.note(format!("{} to {request:?}", code.name()));
                     }
                     self.heartbeat_at = cx.now;
-                    self.again_at = cx.now + AGAIN;
+                    self.again_at = cx.now + RETRY_BACKOFF;
                     self.coordinators.doubt();
                 }
             }

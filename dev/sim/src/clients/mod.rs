@@ -30,7 +30,7 @@ use milena_connection::LinkOptions;
 use milena_protocol::{MetadataRequest, MetadataResponse, Request};
 use milena_testkit::history::Op;
 
-use crate::link::Line;
+use crate::link::ClientLink;
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, SECOND, Time};
 
@@ -112,7 +112,7 @@ pub struct Client {
     pub actor: Box<dyn Actor>,
     pub prng: Prng,
     /// Its connection to each node.
-    pub lines: BTreeMap<usize, Line>,
+    pub lines: BTreeMap<usize, ClientLink>,
     /// The timer that is scheduled.
     pub timer: Time,
 }
@@ -205,4 +205,4 @@ impl View {
 }
 
 /// The retry backoff.
-pub const AGAIN: Time = 100 * MILLI;
+pub const RETRY_BACKOFF: Time = 100 * MILLI;

@@ -10,7 +10,7 @@ use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_protocol::{InitProducerIdRequest, ProduceRequest, Records};
 use milena_records::{BatchBuilder, Compression, NewRecord};
 
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View, jobs};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View, jobs};
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::{MILLI, Shape, Time};
 use crate::table::keyed;
@@ -34,7 +34,7 @@ struct Batch {
 }
 
 #[derive(Default)]
-struct Lane {
+struct PartitionQueue {
     /// Counts up from the epoch that the producer got with its id.
     epoch: i16,
     next_sequence: i32,
@@ -46,7 +46,7 @@ struct Lane {
     overtaken: bool,
 }
 
-impl Lane {
+impl PartitionQueue {
     fn under_way(&self) -> usize {
         self.batches.iter().filter(|b| b.tag.is_some()).count()
     }
@@ -110,7 +110,7 @@ pub struct Producer {
     view: View,
     id: Option<(i64, i16)>,
     init_in_flight: bool,
-    lanes: BTreeMap<TopicIdPartition, Lane>,
+    lanes: BTreeMap<TopicIdPartition, PartitionQueue>,
     /// The number of batches still to create.
     left: u64,
     next_value: u64,
@@ -231,7 +231,7 @@ impl Producer {
     }
 
     fn produced(&mut self, tag: u64, response: Option<RawResponse>, cx: &mut Cx<'_>) -> Check {
-        let has = |lane: &Lane| lane.batches.iter().position(|b| b.tag == Some(tag));
+        let has = |lane: &PartitionQueue| lane.batches.iter().position(|b| b.tag == Some(tag));
         let Some((target, at)) = self.lanes.iter().find_map(|(t, l)| Some((*t, has(l)?))) else {
             return Ok(());
         };
@@ -271,7 +271,7 @@ impl Producer {
                 }
                 lane.overtaken |= at == 0 && lane.batches[at].refused;
                 lane.broken = true;
-                lane.again_at = cx.now + AGAIN;
+                lane.again_at = cx.now + RETRY_BACKOFF;
                 self.view.doubt();
             }
         }
@@ -379,7 +379,7 @@ impl Actor for Producer {
         self.forget_deleted(cx.partition_checks);
         self.make(cx);
         self.send(cx);
-        self.wake = (cx.now + AGAIN).min(self.next_at.max(cx.now + MILLI));
+        self.wake = (cx.now + RETRY_BACKOFF).min(self.next_at.max(cx.now + MILLI));
         Ok(())
     }
 

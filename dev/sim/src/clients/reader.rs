@@ -9,7 +9,7 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, ControlType, Limits, batches};
 
 use super::Cx;
-use crate::partition_checks::{Broken, broken, value_of};
+use crate::partition_checks::{Violation, broken, value_of};
 
 pub const FETCH_VERSION: i16 = 16;
 const BYTES_MAX: i32 = 64 * 1024;
@@ -68,7 +68,7 @@ impl Reader {
         id: TopicIdPartition,
         data: PartitionData,
         cx: &Cx<'_>,
-    ) -> Result<Option<Read>, Broken> {
+    ) -> Result<Option<Read>, Violation> {
         let position = self.positions.entry(id).or_default();
         match ErrorCode::from_code(data.error_code) {
             Some(ErrorCode::None) => {}

@@ -10,7 +10,7 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Batch, batches};
 
 use super::reader::{Aborted, FETCH_VERSION, Reader};
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::{MILLI, Time};
 use crate::tiered_log::TieredLog;
@@ -128,7 +128,7 @@ impl Actor for Rereader {
         if self.in_flight.is_none() {
             self.fetch(cx);
         }
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 

@@ -9,10 +9,10 @@ use milena_protocol::{FetchRequest, Records};
 use milena_records::{Limits, batches};
 
 use super::reader::{FETCH_VERSION, Reader};
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::{SECOND, Time};
-use crate::table::{Last, Table};
+use crate::table::{LastRecord, Table};
 
 /// The pause between scans.
 const PAUSE: Time = 2 * SECOND;
@@ -143,7 +143,7 @@ impl Scanner {
         let last = table(*id, cx.partition_checks)
             .map(Table::last)
             .unwrap_or_default();
-        let lost = |(key, last): &(&Bytes, Last)| {
+        let lost = |(key, last): &(&Bytes, LastRecord)| {
             let found = scan.found.get(*key).copied();
             !last.deletes && last.offset < *position && found != Some(last.offset)
         };
@@ -165,7 +165,7 @@ impl Actor for Scanner {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
         self.fetch(cx);
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 

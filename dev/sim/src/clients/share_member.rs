@@ -18,8 +18,8 @@ use milena_protocol::{
 
 use super::coordinators::{Coordinators, GROUP};
 use super::member::code;
-use super::stories::{FetchedBy, Stories};
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::stories::{FetchedBy, DeliveryHistory};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{MILLI, Time};
 
@@ -53,7 +53,7 @@ struct Fetch {
 enum ShareRequest {
     Heartbeat,
     Fetch(Fetch),
-    Left,
+    Backlog,
 }
 
 #[derive(Default)]
@@ -71,7 +71,7 @@ pub struct ShareMember {
     topics: Vec<String>,
     view: View,
     coordinators: Coordinators,
-    stories: Rc<RefCell<Stories>>,
+    stories: Rc<RefCell<DeliveryHistory>>,
     epoch: i32,
     assigned: BTreeSet<TopicIdPartition>,
     sessions: BTreeMap<usize, Session>,
@@ -88,7 +88,7 @@ impl ShareMember {
     pub fn new(
         number: usize,
         (brokers, topics): (Vec<usize>, Vec<String>),
-        stories: Rc<RefCell<Stories>>,
+        stories: Rc<RefCell<DeliveryHistory>>,
     ) -> ShareMember {
         let id = Uuid::random(&mut Prng::new(number as u64 + 1));
         ShareMember {
@@ -233,7 +233,7 @@ impl ShareMember {
             share_group: Some(SHARE_GROUP.into()),
         };
         cx.send(node, request, 0, tag);
-        Some(ShareRequest::Left)
+        Some(ShareRequest::Backlog)
     }
 
     fn on_heartbeat_response(&mut self, decoded: ShareGroupHeartbeatResponse, now: Time) {
@@ -255,7 +255,7 @@ impl ShareMember {
         sent_at: Time,
         decoded: ShareFetchResponse,
         cx: &mut Cx<'_>,
-    ) -> Result<ErrorCode, crate::partition_checks::Broken> {
+    ) -> Result<ErrorCode, crate::partition_checks::Violation> {
         let mut stories = self.stories.borrow_mut();
         if decoded.error_code != 0 {
             // The request had no effect, and the session is closed.
@@ -306,7 +306,7 @@ impl ShareMember {
         at: Time,
         response: Option<RawResponse>,
         cx: &mut Cx<'_>,
-    ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
+    ) -> Result<Option<ErrorCode>, crate::partition_checks::Violation> {
         let Some(response) = response else {
             if let ShareRequest::Fetch(fetch) = request {
                 let mut stories = self.stories.borrow_mut();
@@ -330,7 +330,7 @@ impl ShareMember {
                 let decoded = response.decode::<ShareFetchRequest>();
                 self.fetched(fetch, at, decoded.unwrap_or_default(), cx)?
             }
-            ShareRequest::Left => {
+            ShareRequest::Backlog => {
                 let decoded = response.decode::<DescribeProducersRequest>();
                 let mut stories = self.stories.borrow_mut();
                 for topic in decoded.unwrap_or_default().topics {
@@ -386,7 +386,7 @@ impl Actor for ShareMember {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
         self.go_on(cx);
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 
@@ -395,7 +395,7 @@ impl Actor for ShareMember {
             self.view.learn(response, cx.now);
         } else if Coordinators::owns_tag(tag) {
             let found = self.coordinators.learn(tag, response);
-            self.again_at = cx.now + if found { 0 } else { AGAIN };
+            self.again_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
         } else if let Some((_, at, request)) = self.in_flight.take_if(|(known, ..)| *known == tag) {
             match self.take(&request, at, response, cx)? {
                 Some(ErrorCode::None) => {}
@@ -407,7 +407,7 @@ impl Actor for ShareMember {
                     if let Some(code) = code {
                         cx.note(format!("{} to {request:?}", code.name()));
                     }
-                    self.again_at = cx.now + AGAIN;
+                    self.again_at = cx.now + RETRY_BACKOFF;
                     self.coordinators.doubt();
                 }
             }

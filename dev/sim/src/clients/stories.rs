@@ -16,13 +16,13 @@ const LEASE: Time = 1_500 * MILLI;
 
 /// A record's final state, as far as it is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum End {
+enum FinalState {
     #[default]
     Open,
     /// A member accepted or rejected it but got no response.
-    Perhaps,
+    Uncertain,
     /// The acknowledgement succeeded at this time.
-    Sure(Time),
+    Confirmed(Time),
 }
 
 /// The last delivery of a record that reached its member.
@@ -36,9 +36,9 @@ struct Delivery {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Story {
+struct RecordHistory {
     last: Option<Delivery>,
-    end: End,
+    end: FinalState,
     /// The members that have sent an accept or a reject. It may be held up, and arrive when its member has the record again.
     ended_by: BTreeSet<usize>,
     /// A member has sent an accept, which may have taken effect.
@@ -47,8 +47,8 @@ struct Story {
 
 /// The delivery histories of all records.
 #[derive(Debug, Default)]
-pub struct Stories {
-    records: BTreeMap<(TopicIdPartition, i64), Story>,
+pub struct DeliveryHistory {
+    records: BTreeMap<(TopicIdPartition, i64), RecordHistory>,
     /// The unanswered fetches of each partition. Each may have delivered records that no member received.
     lost: BTreeMap<TopicIdPartition, i16>,
     /// The last reported backlog of each partition.
@@ -65,11 +65,11 @@ pub struct FetchedBy {
     pub leader: Option<(i32, usize)>,
 }
 
-impl Stories {
-    pub fn new(has_dead_letters: bool) -> Stories {
-        Stories {
+impl DeliveryHistory {
+    pub fn new(has_dead_letters: bool) -> DeliveryHistory {
+        DeliveryHistory {
             has_dead_letters,
-            ..Stories::default()
+            ..DeliveryHistory::default()
         }
     }
 
@@ -92,7 +92,7 @@ impl Stories {
             .map(|(epoch, _)| epoch);
         // A stale leader stops delivering when its lease expires.
         let lease = if epoch.is_some() { 0 } else { LEASE };
-        if let End::Sure(at) = story.end
+        if let FinalState::Confirmed(at) = story.end
             && at + lease <= by.sent_at
         {
             return broken("what-is-done-stays-done", details());
@@ -103,9 +103,9 @@ impl Stories {
             return broken("deliveries-are-counted", details());
         }
         story.end = match story.end {
-            End::Sure(at) => End::Sure(at),
-            _ if story.ended_by.contains(&by.member) => End::Perhaps,
-            _ => End::Open,
+            FinalState::Confirmed(at) => FinalState::Confirmed(at),
+            _ if story.ended_by.contains(&by.member) => FinalState::Uncertain,
+            _ => FinalState::Open,
         };
         story.last = Some(Delivery {
             member: by.member,
@@ -134,8 +134,8 @@ impl Stories {
         };
         let is_exhausted = last.count.saturating_add(lost) >= DELIVERIES_MAX;
         match (last.member == member, story.end) {
-            (true, End::Open | End::Perhaps) => story.end = End::Sure(now),
-            (false, End::Open) if !is_exhausted => {
+            (true, FinalState::Open | FinalState::Uncertain) => story.end = FinalState::Confirmed(now),
+            (false, FinalState::Open) if !is_exhausted => {
                 return broken(
                     "one-member-ends-a-record",
                     format!("{offset} of {id:?} by member {member}: {story:?}"),
@@ -152,8 +152,8 @@ impl Stories {
         story.ended_by.insert(member);
         story.may_be_accepted |= accepts;
         let last = story.last.as_ref();
-        if story.end == End::Open && last.is_some_and(|last| last.member == member) {
-            story.end = End::Perhaps;
+        if story.end == FinalState::Open && last.is_some_and(|last| last.member == member) {
+            story.end = FinalState::Uncertain;
         }
     }
 
@@ -178,7 +178,7 @@ impl Stories {
             let lost = self.lost.get(id).copied().unwrap_or(0);
             for (offset, value) in &known.values {
                 let story = self.records.get(&(*id, *offset));
-                let is_over = story.is_some_and(|story| story.end != End::Open);
+                let is_over = story.is_some_and(|story| story.end != FinalState::Open);
                 let last = story.and_then(|story| story.last.as_ref());
                 let count = last.map_or(0, |last| last.count);
                 // Lost deliveries also count.
@@ -225,8 +225,8 @@ mod tests {
             sent_at: 1,
             leader: None,
         };
-        let mut stories = Stories::default();
-        let deliver = |stories: &mut Stories, member, count| {
+        let mut stories = DeliveryHistory::default();
+        let deliver = |stories: &mut DeliveryHistory, member, count| {
             stories.delivered((id, 7), count, by(member), (2, &checks))
         };
         assert!(deliver(&mut stories, 0, 1).is_ok());

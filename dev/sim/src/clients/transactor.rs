@@ -13,7 +13,7 @@ use milena_testkit::history::{Op, Outcome};
 
 use super::coordinators::{Coordinators, GROUP, TRANSACTION};
 use super::requests;
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks, broken};
 use crate::plan::{MILLI, Shape, Time};
 
@@ -23,7 +23,7 @@ const WRITES_MAX: u64 = 3;
 const PAUSE: Time = 400 * MILLI;
 /// The pause of a hasty producer, which runs correspondingly more transactions.
 const SHORT_PAUSE: Time = 20 * MILLI;
-const TIMES_MORE: u64 = 4;
+const FAST_FACTOR: u64 = 4;
 
 /// The steps of a transaction, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,9 +31,9 @@ enum Step {
     /// Obtains a new epoch, which ends any open transaction.
     Init,
     /// Fetches the number of the last committed transaction from the group.
-    Recall,
+    FetchOffset,
     /// Adds the partitions to the transaction, as clients did before KIP-890.
-    Add,
+    AddPartitions,
     Write(usize),
     /// Adds the group to the transaction, as clients did before KIP-890.
     AddOffsets,
@@ -103,7 +103,7 @@ impl Transactor {
             is_hasty: shape.is_hasty,
             producer: (-1, -1),
             sequences: BTreeMap::new(),
-            steps: VecDeque::from([Step::Init, Step::Recall]),
+            steps: VecDeque::from([Step::Init, Step::FetchOffset]),
             writes: Vec::new(),
             in_flight: None,
             next_tag: 0,
@@ -114,7 +114,7 @@ impl Transactor {
             unsure: None,
             ops: Vec::new(),
             left: if shape.is_hasty {
-                transactions * TIMES_MORE
+                transactions * FAST_FACTOR
             } else {
                 transactions
             },
@@ -156,7 +156,7 @@ impl Transactor {
             steps: sent.collect(),
         });
         let explicit = |step| (!self.implicit).then_some(step);
-        let steps = explicit(Step::Add).into_iter();
+        let steps = explicit(Step::AddPartitions).into_iter();
         let steps = steps.chain((0..self.writes.len()).map(Step::Write));
         let steps = steps.chain(explicit(Step::AddOffsets));
         let commit = if self.is_hasty {
@@ -186,7 +186,7 @@ impl Transactor {
                 let leader = self.view.leaders.get(&self.writes[at].target);
                 leader.map(|(node, _)| *node)
             }
-            Step::Recall | Step::CommitOffset => {
+            Step::FetchOffset | Step::CommitOffset => {
                 self.coordinators.find(GROUP, &self.name, &self.brokers, cx)
             }
             _ => self
@@ -208,8 +208,8 @@ impl Transactor {
         let version = |old: i16, new: i16| if implicit { new } else { old };
         match step {
             Step::Init => cx.send(node, requests::init(name), 5, tag),
-            Step::Recall => cx.send(node, requests::recall(name), 8, tag),
-            Step::Add => {
+            Step::FetchOffset => cx.send(node, requests::recall(name), 8, tag),
+            Step::AddPartitions => {
                 let request = requests::add_partitions(name, producer, &self.writes);
                 cx.send(node, request, 3, tag);
             }
@@ -245,7 +245,7 @@ impl Transactor {
         &mut self,
         step: Step,
         response: Option<RawResponse>,
-    ) -> Result<Option<ErrorCode>, crate::partition_checks::Broken> {
+    ) -> Result<Option<ErrorCode>, crate::partition_checks::Violation> {
         let Some(response) = response else {
             return Ok(None);
         };
@@ -256,7 +256,7 @@ impl Transactor {
                 }
                 decoded.error_code
             }),
-            Step::Recall => {
+            Step::FetchOffset => {
                 let decoded = response.decode::<OffsetFetchRequest>().ok();
                 let (code, offset) = decoded.map_or((-1, -1), requests::recalled);
                 if code == 0 {
@@ -264,7 +264,7 @@ impl Transactor {
                 }
                 Some(code)
             }
-            Step::Add => {
+            Step::AddPartitions => {
                 let decoded = response.decode::<AddPartitionsToTxnRequest>().ok();
                 decoded.map(requests::added)
             }
@@ -362,7 +362,7 @@ impl Transactor {
 
     /// Restarts with a new epoch.
     fn start_over(&mut self) {
-        self.steps = VecDeque::from([Step::Init, Step::Recall]);
+        self.steps = VecDeque::from([Step::Init, Step::FetchOffset]);
     }
 
     fn judge(&mut self, step: Step, code: Option<ErrorCode>, cx: &mut Cx<'_>) {
@@ -379,7 +379,7 @@ impl Transactor {
             // The batch may still arrive, because an aborting client does not wait for it.
             None if matches!(step, Step::Write(_)) && cx.prng.chance(1, 2) => {
                 let aborted = Step::End { commit: false };
-                self.steps = VecDeque::from([aborted, Step::Init, Step::Recall]);
+                self.steps = VecDeque::from([aborted, Step::Init, Step::FetchOffset]);
             }
             Some(code) if !is_temporary(code) => {
                 cx.note(format!("{} to {step:?}", code.name()));
@@ -387,7 +387,7 @@ impl Transactor {
             }
             _ => {}
         }
-        self.again_at = cx.now + AGAIN;
+        self.again_at = cx.now + RETRY_BACKOFF;
         self.view.doubt();
         self.coordinators.doubt();
     }
@@ -417,7 +417,7 @@ impl Actor for Transactor {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
         self.view.refresh(&self.brokers, cx);
         self.go_on(cx);
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         Ok(())
     }
 
@@ -426,7 +426,7 @@ impl Actor for Transactor {
             self.view.learn(response, cx.now);
         } else if Coordinators::owns_tag(tag) {
             let found = self.coordinators.learn(tag, response);
-            self.again_at = cx.now + if found { 0 } else { AGAIN };
+            self.again_at = cx.now + if found { 0 } else { RETRY_BACKOFF };
         } else if self.in_flight == Some(tag) {
             self.in_flight = None;
             let step = *self.steps.front().expect("it was asked for a step");

@@ -4,7 +4,7 @@ use milena_broker::RawResponse;
 use milena_protocol::ProduceRequest;
 
 use super::producer::{PRODUCE_VERSION, Writes, batch_bytes, request};
-use super::{AGAIN, Actor, Cx, METADATA_TAG, View};
+use super::{RETRY_BACKOFF, Actor, Cx, METADATA_TAG, View};
 use crate::partition_checks::{Check, PartitionChecks};
 use crate::plan::{Time, UNCLEAN_TOPIC};
 
@@ -30,7 +30,7 @@ impl UncleanWriter {
 
 impl Actor for UncleanWriter {
     fn tick(&mut self, cx: &mut Cx<'_>) -> Check {
-        self.wake = cx.now + AGAIN;
+        self.wake = cx.now + RETRY_BACKOFF;
         self.view.refresh(&self.brokers, cx);
         let target = self.view.partitions_of(&[UNCLEAN_TOPIC.to_owned()]).pop();
         if let Some((_, id)) = target.filter(|_| !self.is_waiting && !self.is_healed) {

@@ -2,10 +2,10 @@
 
 use milena_base::Prng;
 
-use super::{FAULTY, Fault, KEYED_TOPIC, Kind, PASSING_TOPIC, Pick, SECOND, Shape, Time};
+use super::{FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, TRANSIENT_TOPIC, Target, SECOND, Shape, Time};
 use crate::node::CLEANER;
 
-fn add(faults: &mut Vec<Fault>, at: Time, pick: Pick, kind: Kind) {
+fn add(faults: &mut Vec<Fault>, at: Time, pick: Target, kind: Kind) {
     let on = None;
     faults.push(Fault { at, on, pick, kind });
 }
@@ -14,14 +14,14 @@ fn add(faults: &mut Vec<Fault>, at: Time, pick: Pick, kind: Kind) {
 pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.has_passing_topic = true;
     shape.compacts |= prng.chance(1, 2);
-    let topics = [PASSING_TOPIC, KEYED_TOPIC];
+    let topics = [TRANSIENT_TOPIC, KEYED_TOPIC];
     for _ in 0..prng.below(4) {
         let quarters = 1 + prng.below(4);
-        let trim = Kind::Trim { quarters };
-        add(faults, prng.below(FAULTY), Pick::Controller, trim);
+        let trim = Kind::DeleteRecords { quarters };
+        add(faults, prng.below(FAULT_WINDOW), Target::Controller, trim);
     }
     for round in 0..1 + prng.below(3) {
-        let at = 5 * SECOND + round * FAULTY / 4 + prng.below(FAULTY / 6);
+        let at = 5 * SECOND + round * FAULT_WINDOW / 4 + prng.below(FAULT_WINDOW / 6);
         let topic = topics[prng.below(1 + u64::from(shape.compacts)) as usize];
         if prng.chance(3, 4) {
             let down = SECOND + prng.below(3 * SECOND);
@@ -34,9 +34,9 @@ pub(super) fn passing_topic(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
                 }
             };
             let node = prng.below(shape.nodes.len() as u64) as usize;
-            add(faults, at - prng.below(SECOND), Pick::Node(node), kind);
+            add(faults, at - prng.below(SECOND), Target::Node(node), kind);
         }
-        add(faults, at, Pick::Controller, Kind::Remake { topic });
+        add(faults, at, Target::Controller, Kind::Recreate { topic });
     }
 }
 
@@ -50,14 +50,14 @@ pub(super) fn remade_keys(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut
     let brokers = shape.brokers();
     let node = brokers[prng.below(brokers.len() as u64) as usize];
     let down = at + 3 * SECOND;
-    add(faults, at, Pick::Node(node), Kind::Restart { down });
+    add(faults, at, Target::Node(node), Kind::Restart { down });
     for other in brokers.into_iter().filter(|other| *other != node) {
         let (mailbox, time) = (CLEANER, down + 2 * SECOND);
-        add(faults, at, Pick::Node(other), Kind::Stall { mailbox, time });
+        add(faults, at, Target::Node(other), Kind::Stall { mailbox, time });
     }
     let topic = KEYED_TOPIC;
     let after = SECOND / 2 + prng.below(SECOND);
-    add(faults, at + after, Pick::Controller, Kind::Remake { topic });
+    add(faults, at + after, Target::Controller, Kind::Recreate { topic });
 }
 
 /// Topics, keys and values, with several values per key.
@@ -66,10 +66,10 @@ const SETTINGS: [(&str, &str, &str); 12] = [
     ("t0", "internal.segment.bytes", "100000"),
     ("t0", "min.insync.replicas", "3"),
     ("t0", "min.insync.replicas", "2"),
-    (PASSING_TOPIC, "internal.segment.bytes", "600"),
-    (PASSING_TOPIC, "retention.bytes", "1500"),
-    (PASSING_TOPIC, "retention.ms", "2000"),
-    (PASSING_TOPIC, "retention.ms", "-1"),
+    (TRANSIENT_TOPIC, "internal.segment.bytes", "600"),
+    (TRANSIENT_TOPIC, "retention.bytes", "1500"),
+    (TRANSIENT_TOPIC, "retention.ms", "2000"),
+    (TRANSIENT_TOPIC, "retention.ms", "-1"),
     (KEYED_TOPIC, "cleanup.policy", "delete"),
     (KEYED_TOPIC, "cleanup.policy", "delete"),
     (KEYED_TOPIC, "cleanup.policy", "compact,delete"),
@@ -83,15 +83,15 @@ pub(super) fn settings(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Pr
     for _ in 0..2 + prng.below(8) {
         let (topic, key, value) = SETTINGS[prng.below(SETTINGS.len() as u64) as usize];
         let kind = Kind::Configure { topic, key, value };
-        add(faults, prng.below(FAULTY), Pick::Controller, kind);
+        add(faults, prng.below(FAULT_WINDOW), Target::Controller, kind);
     }
     for _ in 0..prng.below(3) {
-        add(faults, prng.below(FAULTY), Pick::Controller, Kind::Grow);
+        add(faults, prng.below(FAULT_WINDOW), Target::Controller, Kind::AddPartition);
     }
     for _ in 0..prng.below(4) {
         let (down, at_call) = (prng.below(SECOND), None);
         let node = prng.below(shape.nodes.len() as u64) as usize;
         let kind = Kind::Kill { down, at_call };
-        add(faults, prng.below(FAULTY), Pick::Node(node), kind);
+        add(faults, prng.below(FAULT_WINDOW), Target::Node(node), kind);
     }
 }

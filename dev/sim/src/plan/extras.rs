@@ -3,7 +3,7 @@
 use milena_base::Prng;
 
 use super::{
-    FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, SHARDS_MAX, Shape, Sign, Time, changes, losses,
+    FAULT_WINDOW, Fault, Kind, PAST_REQUEST_TIMEOUT, MILLI, Target, SECOND, SHARDS_MAX, Shape, Trigger, Time, changes, losses,
 };
 use crate::node::{LIFECYCLE, METADATA};
 
@@ -62,9 +62,9 @@ fn compaction(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         let down = prng.below(3 * SECOND);
         let at_call = Some(1 + prng.below(12));
         faults.push(Fault {
-            at: prng.below(FAULTY),
-            on: Some((Sign::Cleans, prng.below(2) * MILLI)),
-            pick: Pick::Seen,
+            at: prng.below(FAULT_WINDOW),
+            on: Some((Trigger::Cleans, prng.below(2) * MILLI)),
+            pick: Target::Triggered,
             kind: if prng.chance(1, 2) {
                 Kind::Kill { down, at_call }
             } else {
@@ -79,7 +79,7 @@ fn directories(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.second_dirs = 1 + prng.below(shape.nodes.len() as u64) as usize;
     let having = |prng: &mut Prng| {
         let back = 1 + prng.below(shape.second_dirs as u64) as usize;
-        Pick::Node(shape.nodes.len() - back)
+        Target::Node(shape.nodes.len() - back)
     };
     let mut add = |at, pick, kind| {
         let on = None;
@@ -87,11 +87,11 @@ fn directories(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     };
     for _ in 0..1 + prng.below(5) {
         let partition = prng.next_u64();
-        add(prng.below(FAULTY), having(prng), Kind::Move { partition });
+        add(prng.below(FAULT_WINDOW), having(prng), Kind::Move { partition });
     }
     for _ in 0..prng.below(3) {
         let time = SECOND + prng.below(8 * SECOND);
-        let (at, node) = (prng.below(FAULTY), having(prng));
+        let (at, node) = (prng.below(FAULT_WINDOW), having(prng));
         add(at, node, Kind::BadDir { time });
         if prng.chance(1, 2) {
             // The node has to start without it.
@@ -107,13 +107,13 @@ fn voters(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     let controllers = shape.nodes.iter().filter(|roles| roles.controller).count() as u64;
     for _ in 0..1 + prng.below(6) {
         faults.push(Fault {
-            at: prng.below(FAULTY),
+            at: prng.below(FAULT_WINDOW),
             on: None,
             // The first nodes are controllers.
             pick: if prng.chance(1, 3) {
-                Pick::Controller
+                Target::Controller
             } else {
-                Pick::Node(prng.below(controllers) as usize)
+                Target::Node(prng.below(controllers) as usize)
             },
             kind: Kind::Voter,
         });
@@ -125,9 +125,9 @@ fn logins(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.logs_in = true;
     for round in 0..2 + prng.below(10) {
         faults.push(Fault {
-            at: prng.below(FAULTY),
+            at: prng.below(FAULT_WINDOW),
             on: None,
-            pick: Pick::Controller,
+            pick: Target::Controller,
             kind: Kind::Permit {
                 may_see: round % 2 == 0,
             },
@@ -145,9 +145,9 @@ fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.share_members = 2 + prng.below(3) as usize;
     for _ in 0..prng.below(5) {
         faults.push(Fault {
-            at: prng.below(FAULTY),
+            at: prng.below(FAULT_WINDOW),
             on: None,
-            pick: Pick::Controller,
+            pick: Target::Controller,
             kind: Kind::Reorder {
                 partition: prng.next_u64(),
                 rotation: 1 + prng.below(2) as usize,
@@ -155,28 +155,28 @@ fn queue(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
         });
     }
     // A corrupt record would be copied to its dead letter unchanged.
-    let rots = faults.iter().any(|f| matches!(f.kind, Kind::Rot { .. }));
+    let rots = faults.iter().any(|f| matches!(f.kind, Kind::Corrupt { .. }));
     shape.delays_jobs = prng.chance(2, 3) && !rots;
 }
 
 /// A leader's disk is corrupted while a replica is down, which must then fetch everything from it.
 fn rot(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.small_segments = true;
-    let at = 4 * SECOND + prng.below(FAULTY / 2);
+    let at = 4 * SECOND + prng.below(FAULT_WINDOW / 2);
     let mut add = |at, pick, kind| {
         let on = None;
         faults.push(Fault { at, on, pick, kind });
     };
     let down = SECOND + prng.below(SECOND);
-    let last = Pick::Node(shape.nodes.len() - 1);
+    let last = Target::Node(shape.nodes.len() - 1);
     add(at, last, Kind::Replace { down });
     for _ in 0..1 + prng.below(2) {
         let (which, time) = (prng.next_u64(), 2 * SECOND + prng.below(8 * SECOND));
-        let leader = Pick::Leader(prng.next_u64());
+        let leader = Target::Leader(prng.next_u64());
         add(
             at + down - prng.below(SECOND / 2),
             leader,
-            Kind::Rot { which, time },
+            Kind::Corrupt { which, time },
         );
     }
 }
@@ -186,15 +186,15 @@ fn last_replica_loses_power(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &m
     shape.flushed = false;
     let mut brokers = shape.brokers();
     let last = brokers.swap_remove(prng.below(brokers.len() as u64) as usize);
-    let at = prng.below(FAULTY / 3);
+    let at = prng.below(FAULT_WINDOW / 3);
     let mut add = |at, node, kind| {
-        let (on, pick) = (None, Pick::Node(node));
+        let (on, pick) = (None, Target::Node(node));
         faults.push(Fault { at, on, pick, kind });
     };
     for other in brokers {
         // First they stop fetching, and then the controller loses contact with them.
         let time = 14 * SECOND + prng.below(SECOND);
-        add(at, other, Kind::Rest { time });
+        add(at, other, Kind::StallFetchers { time });
         let silent = Kind::Stall {
             mailbox: LIFECYCLE,
             time: 10 * SECOND + prng.below(SECOND),
@@ -211,8 +211,8 @@ fn relapse(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.bursts = true;
     shape.in_flight_max = 5;
     for round in 0..3 {
-        let at = round * FAULTY / 3 + prng.below(FAULTY / 6);
-        let pick = Pick::Node(prng.below(shape.nodes.len() as u64) as usize);
+        let at = round * FAULT_WINDOW / 3 + prng.below(FAULT_WINDOW / 6);
+        let pick = Target::Node(prng.below(shape.nodes.len() as u64) as usize);
         let first = goes(SECOND + prng.below(2 * SECOND), prng);
         let back = at + first.time() + prng.below(3 * SECOND);
         let second = goes(prng.below(SECOND), prng);
@@ -238,9 +238,9 @@ fn shared_disk(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.transactors = 2;
     for _ in 0..4 + prng.below(12) {
         faults.push(Fault {
-            at: prng.below(FAULTY),
+            at: prng.below(FAULT_WINDOW),
             on: None,
-            pick: Pick::Leader(prng.next_u64()),
+            pick: Target::Leader(prng.next_u64()),
             kind: Kind::NoSpace {
                 file: FILES[prng.below(FILES.len() as u64) as usize],
             },
@@ -261,18 +261,18 @@ fn unrecovered(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.flushed = false;
     shape.small_segments = false;
     for round in 1..4 {
-        let at = round * FAULTY / 4 + prng.below(FAULTY / 12);
+        let at = round * FAULT_WINDOW / 4 + prng.below(FAULT_WINDOW / 12);
         let mut add = |at, on, pick, kind| faults.push(Fault { at, on, pick, kind });
         let (down, at_call) = (prng.below(SECOND), None);
         let node = prng.below(shape.nodes.len() as u64) as usize;
-        add(at, None, Pick::Node(node), Kind::Power { down, at_call });
+        add(at, None, Target::Node(node), Kind::Power { down, at_call });
         // This incarnation receives no partition metadata.
         let (mailbox, time) = (METADATA, 8 * SECOND);
-        let starts = |after| Some((Sign::Starts, after));
+        let starts = |after| Some((Trigger::Starts, after));
         let stall = Kind::Stall { mailbox, time };
-        add(at + MILLI, starts(0), Pick::Seen, stall);
+        add(at + MILLI, starts(0), Target::Triggered, stall);
         let (soon, down) = (prng.below(100 * MILLI), prng.below(300 * MILLI));
-        add(at + MILLI, starts(soon), Pick::Seen, Kind::Restart { down });
+        add(at + MILLI, starts(soon), Target::Triggered, Kind::Restart { down });
     }
 }
 
@@ -285,12 +285,12 @@ fn repeats(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     shape.adds_implicitly = true;
     shape.is_hasty = true;
     for round in 0..4 {
-        let at = round * FAULTY / 4 + prng.below(SECOND);
-        let time = LATE + prng.below(SECOND);
+        let at = round * FAULT_WINDOW / 4 + prng.below(SECOND);
+        let time = PAST_REQUEST_TIMEOUT + prng.below(SECOND);
         faults.extend(shape.brokers().into_iter().map(|node| Fault {
             at,
             on: None,
-            pick: Pick::Node(node),
+            pick: Target::Node(node),
             kind: Kind::Linger { time },
         }));
     }

@@ -3,12 +3,12 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, FAULTY, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Pick, SECOND, Shape, Sign, Time, Peers,
+    Cut, FAULT_WINDOW, Fault, KEYED_TOPIC, Kind, Loss, MILLI, Target, SECOND, Shape, Trigger, Time, Peers,
 };
 use crate::node::HOUSEKEEPING;
 
 fn add(faults: &mut Vec<Fault>, at: Time, node: usize, kind: Kind) {
-    let (on, pick) = (None, Pick::Node(node));
+    let (on, pick) = (None, Target::Node(node));
     faults.push(Fault { at, on, pick, kind });
 }
 
@@ -20,7 +20,7 @@ fn a_broker(shape: &Shape, prng: &mut Prng) -> usize {
 /// All nodes stop together and restart in any order, and one of them has lost data.
 pub(super) fn blackout(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     let node = a_broker(shape, prng);
-    let at = 2 * SECOND + prng.below(FAULTY * 2 / 3);
+    let at = 2 * SECOND + prng.below(FAULT_WINDOW * 2 / 3);
     let loss = [Loss::Empty, Loss::Older, Loss::Unsynced][prng.below(3) as usize];
     if loss == Loss::Older {
         add(faults, prng.below(at), node, Kind::Copy);
@@ -49,9 +49,9 @@ pub(super) fn checkpoints(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut
     gaps(shape, faults, prng);
     for _ in 0..1 + prng.below(4) {
         let node = a_broker(shape, prng);
-        let at = prng.below(FAULTY);
+        let at = prng.below(FAULT_WINDOW);
         add(faults, prng.below(at + 1), node, Kind::Copy);
-        let kind = Kind::Forget {
+        let kind = Kind::LoseCheckpoint {
             checkpoint: CHECKPOINTS[prng.below(CHECKPOINTS.len() as u64) as usize],
             is_older: prng.chance(1, 2),
             down: prng.below(2 * SECOND),
@@ -67,14 +67,14 @@ fn gaps(shape: &Shape, faults: &mut Vec<Fault>, prng: &mut Prng) {
     // By then the first recovery points are written.
     let early = 3 * SECOND + prng.below(2 * SECOND);
     add(faults, early, node, Kind::Copy);
-    let at = 9 * SECOND + prng.below(FAULTY / 2);
+    let at = 9 * SECOND + prng.below(FAULT_WINDOW / 2);
     let deletes = Kind::Configure {
         topic: KEYED_TOPIC,
         key: "cleanup.policy",
         value: "delete",
     };
     add(faults, at, node, deletes);
-    let forgets = Kind::Forget {
+    let forgets = Kind::LoseCheckpoint {
         checkpoint: CHECKPOINTS[0],
         is_older: true,
         down: prng.below(2 * SECOND),
@@ -101,7 +101,7 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
     };
     add(faults, 0, 0, tiny);
     for round in 0..2 {
-        let at = 2 * SECOND + round * FAULTY / 2 + prng.below(2 * SECOND);
+        let at = 2 * SECOND + round * FAULT_WINDOW / 2 + prng.below(2 * SECOND);
         let node = a_broker(shape, prng);
         let time = 4 * SECOND + prng.below(3 * SECOND);
         let alone = Kind::Isolate {
@@ -112,8 +112,8 @@ pub(super) fn rewritten(shape: &mut Shape, faults: &mut Vec<Fault>, prng: &mut P
         add(faults, at, node, alone);
         // Times are relative to its truncation.
         let mut after_truncation = |after, kind| {
-            let on = Some((Sign::Cuts, after));
-            let (at, pick) = (at + MILLI, Pick::Seen);
+            let on = Some((Trigger::Truncates, after));
+            let (at, pick) = (at + MILLI, Target::Triggered);
             faults.push(Fault { at, on, pick, kind });
         };
         let slow = Kind::Stall {

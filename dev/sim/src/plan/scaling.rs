@@ -2,7 +2,7 @@
 
 use milena_base::Prng;
 
-use super::{FAULTY, Fault, Kind, Pick, Plan, Roles, SECOND, Shape, Time, draw, pick};
+use super::{FAULT_WINDOW, Fault, Kind, Target, Plan, Roles, SECOND, Shape, Time, draw, pick};
 
 /// Of this many seeds, those in [`SEEDS`] get such a plan.
 const PERIOD: u64 = 40;
@@ -72,21 +72,21 @@ fn changes(shape: &Shape, first_new: usize, prng: &mut Prng) -> Vec<Fault> {
     let change = |at, node, scale| Fault {
         at,
         on: None,
-        pick: Pick::Node(node),
+        pick: Target::Node(node),
         kind: Kind::Scale(scale),
     };
     let mut faults = Vec::new();
     for node in first_new..shape.nodes.len() {
-        faults.push(change(SECOND + prng.below(FAULTY / 4), node, Scale::Join));
+        faults.push(change(SECOND + prng.below(FAULT_WINDOW / 4), node, Scale::Join));
     }
     let mut brokers = shape.brokers();
     prng.shuffle(&mut brokers);
     for node in &brokers[..2] {
-        let at = FAULTY / 3 + prng.below(FAULTY / 3);
+        let at = FAULT_WINDOW / 3 + prng.below(FAULT_WINDOW / 3);
         faults.push(change(at, *node, Scale::Drain));
     }
     if prng.chance(1, 2) {
-        let at = FAULTY * 3 / 4 + prng.below(FAULTY / 4);
+        let at = FAULT_WINDOW * 3 / 4 + prng.below(FAULT_WINDOW / 4);
         faults.push(change(at, brokers[0], Scale::Refill));
     }
     faults
@@ -96,7 +96,7 @@ impl Plan {
     /// Whether a node stays down until a [`Scale::Join`].
     pub fn joins_later(&self, node: usize) -> bool {
         let joins = |fault: &Fault| {
-            fault.kind == Kind::Scale(Scale::Join) && fault.pick == Pick::Node(node)
+            fault.kind == Kind::Scale(Scale::Join) && fault.pick == Target::Node(node)
         };
         self.faults.iter().any(joins)
     }

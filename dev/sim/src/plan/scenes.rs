@@ -3,11 +3,11 @@
 
 use milena_base::Prng;
 
-use super::{Cut, FAULTY, Fault, Kind, LATE, MILLI, Pick, SECOND, Shape, Sign, Time, Peers};
+use super::{Cut, FAULT_WINDOW, Fault, Kind, PAST_REQUEST_TIMEOUT, MILLI, Target, SECOND, Shape, Trigger, Time, Peers};
 use crate::node::TO_CONTROLLER;
 
 pub(super) fn draw(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
-    let at = prng.below(FAULTY / 2);
+    let at = prng.below(FAULT_WINDOW / 2);
     match prng.below(5) {
         0 => deposed(at, prng),
         1 => joined(at, shape, prng),
@@ -22,7 +22,7 @@ fn write_in_bursts(shape: &mut Shape) {
     shape.in_flight_max = 5;
 }
 
-fn some(at: Time, on: Option<(Sign, Time)>, pick: Pick, kind: Kind) -> Fault {
+fn some(at: Time, on: Option<(Trigger, Time)>, pick: Target, kind: Kind) -> Fault {
     Fault { at, on, pick, kind }
 }
 
@@ -36,12 +36,12 @@ fn deposed(at: Time, prng: &mut Prng) -> Vec<Fault> {
             cut: Cut::Both,
             time,
         };
-        some(at, on, Pick::Leader(which), kind)
+        some(at, on, Target::Leader(which), kind)
     };
     vec![
         alone(None),
-        alone(Some((Sign::Elected, 0))),
-        alone(Some((Sign::Elected, 0))),
+        alone(Some((Trigger::Elected, 0))),
+        alone(Some((Trigger::Elected, 0))),
     ]
 }
 
@@ -50,7 +50,7 @@ fn deposed(at: Time, prng: &mut Prng) -> Vec<Fault> {
 fn joined(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     write_in_bursts(shape);
     shape.slow_copiers = 1;
-    let rests = Kind::Rest {
+    let rests = Kind::StallFetchers {
         time: 9 * SECOND + prng.below(2 * SECOND),
     };
     let silent = Kind::Isolate {
@@ -61,12 +61,12 @@ fn joined(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let (which, last) = (prng.next_u64(), shape.nodes.len() - 1);
     let later = at + 3 * SECOND;
     vec![
-        some(at, None, Pick::Node(last), rests),
-        some(later, Some((Sign::Ahead, 0)), Pick::Leader(which), silent),
+        some(at, None, Target::Node(last), rests),
+        some(later, Some((Trigger::Ahead, 0)), Target::Leader(which), silent),
         some(
             later,
-            Some((Sign::Joined, 0)),
-            Pick::Leader(which),
+            Some((Trigger::Joined, 0)),
+            Target::Leader(which),
             dies(prng),
         ),
     ]
@@ -83,10 +83,10 @@ fn dies(prng: &mut Prng) -> Kind {
 fn to_and_fro(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     write_in_bursts(shape);
     let all_rest = (0..shape.nodes.len()).map(|node| {
-        let rests = Kind::Rest {
+        let rests = Kind::StallFetchers {
             time: SECOND + prng.below(SECOND),
         };
-        some(at, None, Pick::Node(node), rests)
+        some(at, None, Target::Node(node), rests)
     });
     let mut faults: Vec<Fault> = all_rest.collect();
     let partition = prng.next_u64();
@@ -94,7 +94,7 @@ fn to_and_fro(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     for (rotation, after) in [(1, 100 * MILLI), (2, 500 * MILLI)] {
         let order = Kind::Reorder { partition, rotation };
         let after = after + prng.below(300 * MILLI);
-        faults.push(some(at + after, None, Pick::Controller, order));
+        faults.push(some(at + after, None, Target::Controller, order));
     }
     faults
 }
@@ -105,31 +105,31 @@ fn replaced(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.slow_copiers = 1;
     let last = shape.nodes.len() - 1;
     let brokers = (0..last).filter(|node| shape.nodes[*node].broker);
-    let back = |after| Some((Sign::Unfenced, after));
+    let back = |after| Some((Trigger::Unfenced, after));
     let restart = Kind::Restart {
         down: prng.below(300 * MILLI),
     };
-    let mut faults = vec![some(at, None, Pick::Node(last), restart)];
+    let mut faults = vec![some(at, None, Target::Node(last), restart)];
     for node in brokers {
         let stall = Kind::Stall {
             mailbox: TO_CONTROLLER,
             time: 2300 * MILLI + prng.below(600 * MILLI),
         };
-        faults.push(some(at + MILLI, back(0), Pick::Node(node), stall));
+        faults.push(some(at + MILLI, back(0), Target::Node(node), stall));
     }
     let later = 500 * MILLI + prng.below(800 * MILLI);
     let replace = Kind::Replace {
         down: prng.below(100 * MILLI),
     };
-    faults.push(some(at + MILLI, back(later), Pick::Node(last), replace));
+    faults.push(some(at + MILLI, back(later), Target::Node(last), replace));
     // It has fetched nothing when that request arrives.
-    let rests = Kind::Rest { time: 3 * SECOND };
+    let rests = Kind::StallFetchers { time: 3 * SECOND };
     let stall_after = later + 250 * MILLI + prng.below(500 * MILLI);
-    faults.push(some(at + MILLI, back(stall_after), Pick::Node(last), rests));
-    let leader = Pick::Leader(prng.next_u64());
+    faults.push(some(at + MILLI, back(stall_after), Target::Node(last), rests));
+    let leader = Target::Leader(prng.next_u64());
     faults.push(some(
         at + MILLI,
-        Some((Sign::Joined, 0)),
+        Some((Trigger::Joined, 0)),
         leader,
         dies(prng),
     ));
@@ -144,9 +144,9 @@ fn late(at: Time, shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let kind = Kind::Isolate {
             peers: Peers::Clients,
             cut: Cut::In,
-            time: LATE + prng.below(3 * SECOND),
+            time: PAST_REQUEST_TIMEOUT + prng.below(3 * SECOND),
         };
-        some(at, None, Pick::Leader(prng.next_u64()), kind)
+        some(at, None, Target::Leader(prng.next_u64()), kind)
     };
     vec![cut(at), cut(at + 9 * SECOND)]
 }

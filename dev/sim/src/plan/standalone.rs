@@ -5,7 +5,7 @@
 use milena_base::Prng;
 
 use super::{
-    Cut, Fault, Kind, MILLI, PASSING_TOPIC, Pick, Plan, Roles, SECOND, Shape, Sign, Time, Peers,
+    Cut, Fault, Kind, MILLI, TRANSIENT_TOPIC, Target, Plan, Roles, SECOND, Shape, Trigger, Time, Peers,
 };
 use crate::node::{GROUPS, MAILBOXES, SHARE_STATE, TRANSACTIONS};
 
@@ -43,7 +43,7 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
 }
 
 fn on_node(at: Time, node: usize, kind: Kind) -> Fault {
-    let (on, pick) = (None, Pick::Node(node));
+    let (on, pick) = (None, Target::Node(node));
     Fault { at, on, pick, kind }
 }
 
@@ -74,7 +74,7 @@ fn unknown_epoch(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     for round in 0..4 {
         let at = 2 * SECOND + round * 5 * SECOND + prng.below(SECOND);
         // The pause is shorter than `replica.lag.time.max.ms`, so all replicas stay in the ISR.
-        let pause = |node| on_node(at, node, Kind::Rest { time: 2 * SECOND });
+        let pause = |node| on_node(at, node, Kind::StallFetchers { time: 2 * SECOND });
         faults.extend(shape.brokers().into_iter().map(pause));
         for (rotation, after) in [(1, 700 * MILLI), (2, 1400 * MILLI)] {
             let reorder = Kind::Reorder { partition: 0, rotation };
@@ -104,7 +104,7 @@ fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.expires_early = true;
     let at = 3 * SECOND + prng.below(2 * SECOND);
     let configure = |after, key, value| {
-        let topic = PASSING_TOPIC;
+        let topic = TRANSIENT_TOPIC;
         on_node(at + after, 0, Kind::Configure { topic, key, value })
     };
     let mut faults = vec![
@@ -126,7 +126,7 @@ fn emptied_log(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         // The stale replica keeps its records when it restarts.
         faults.push(configure(11 * SECOND, "retention.ms", "-1"));
     } else {
-        faults.push(on_node(at + 8 * SECOND, 0, Kind::Trim { quarters: 4 }));
+        faults.push(on_node(at + 8 * SECOND, 0, Kind::DeleteRecords { quarters: 4 }));
     }
     faults.extend(crash(at + 13 * SECOND, [first, second], prng));
     faults
@@ -173,7 +173,7 @@ fn deposed_coordinator(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             mailbox,
             time: 9 * SECOND,
         };
-        let (on, pick) = (Some((Sign::Appends(mailbox), 0)), Pick::Seen);
+        let (on, pick) = (Some((Trigger::Appends(mailbox), 0)), Target::Triggered);
         faults.extend([isolate, stall].map(|kind| Fault { at, on, pick, kind }));
     }
     faults

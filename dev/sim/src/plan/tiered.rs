@@ -5,7 +5,7 @@ use milena_base::Prng;
 use milena_tiered::SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
 
 use super::{
-    Cut, FAULTY, Fault, Kind, Loss, MILLI, PASSING_TOPIC, Pick, Plan, SECOND, Shape, Sign, Time,
+    Cut, FAULT_WINDOW, Fault, Kind, Loss, MILLI, TRANSIENT_TOPIC, Target, Plan, SECOND, Shape, Trigger, Time,
     UNCLEAN_TOPIC, Peers, at_call, extras, lasting, pick, scaling, some_faults,
 };
 use crate::node::{METADATA, TIERING};
@@ -91,7 +91,7 @@ pub(super) fn plan(seed: u64, shape: &Shape) -> Option<Plan> {
     extras::shards(&mut shape, &mut prng);
     let mut faults = scene(&mut shape, &mut prng);
     for _ in 0..prng.below(4) {
-        let (at, pick) = (prng.below(FAULTY), pick(&shape, &mut prng));
+        let (at, pick) = (prng.below(FAULT_WINDOW), pick(&shape, &mut prng));
         faults.push(timed(at, pick, store_fault(&mut prng)));
     }
     // Other reassignments would interfere with those of the planner.
@@ -116,7 +116,7 @@ fn one_of<T: Copy, const N: usize>(all: [T; N], prng: &mut Prng) -> T {
     all[prng.below(N as u64) as usize]
 }
 
-fn timed(at: Time, pick: Pick, kind: Kind) -> Fault {
+fn timed(at: Time, pick: Target, kind: Kind) -> Fault {
     let on = None;
     Fault { at, on, pick, kind }
 }
@@ -132,7 +132,7 @@ fn store_fault(prng: &mut Prng) -> Kind {
 
 /// A leader restarts before its directory is mounted.
 fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
-    let (at, leader) = (3 * SECOND + prng.below(6 * SECOND), Pick::LeaderOf("t0"));
+    let (at, leader) = (3 * SECOND + prng.below(6 * SECOND), Target::LeaderOf("t0"));
     let unmounted = Kind::Store {
         fault: StoreFault::Unmounted,
         is_everywhere: true,
@@ -148,7 +148,7 @@ fn unmounted_store(prng: &mut Prng) -> [Fault; 3] {
 }
 
 /// A crash, a change of leader or an outage that hits the node that has just taken a step.
-fn interruption(at: Time, step: Sign, shape: &Shape, prng: &mut Prng) -> Fault {
+fn interruption(at: Time, step: Trigger, shape: &Shape, prng: &mut Prng) -> Fault {
     let (down, time) = (prng.below(3 * SECOND), 4 * SECOND + prng.below(2 * SECOND));
     let (peers, cut, mailbox) = (Peers::Nodes, Cut::Both, TIERING);
     let kind = match prng.below(8) {
@@ -172,25 +172,25 @@ fn interruption(at: Time, step: Sign, shape: &Shape, prng: &mut Prng) -> Fault {
     Fault {
         at,
         on: Some((step, prng.below(2) * prng.below(2 * latency))),
-        pick: Pick::Seen,
+        pick: Target::Triggered,
         kind,
     }
 }
 
-fn upload_step(prng: &mut Prng) -> Sign {
+fn upload_step(prng: &mut Prng) -> Trigger {
     match prng.below(UPLOAD_REQUESTS + 3) {
-        0 => Sign::Records(CopyStarted),
-        1 => Sign::Records(CopyFinished),
-        2 => Sign::Offloads,
-        request => Sign::Puts(request - 3),
+        0 => Trigger::Records(CopyStarted),
+        1 => Trigger::Records(CopyFinished),
+        2 => Trigger::Offloads,
+        request => Trigger::Puts(request - 3),
     }
 }
 
-fn deletion_step(prng: &mut Prng) -> Sign {
+fn deletion_step(prng: &mut Prng) -> Trigger {
     match prng.below(DELETION_REQUESTS + 2) {
-        0 => Sign::Records(DeleteStarted),
-        1 => Sign::Records(DeleteFinished),
-        request => Sign::Deletes(request - 2),
+        0 => Trigger::Records(DeleteStarted),
+        1 => Trigger::Records(DeleteFinished),
+        request => Trigger::Deletes(request - 2),
     }
 }
 
@@ -215,7 +215,7 @@ fn interrupted_uploads(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
 /// Retention, DeleteRecords and the deletion of a topic remove remote segments, and are interrupted at their steps.
 fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     shape.has_passing_topic = true;
-    let (topic, mut faults) = (PASSING_TOPIC, Vec::new());
+    let (topic, mut faults) = (TRANSIENT_TOPIC, Vec::new());
     let configure = |key, value| Kind::Configure { topic, key, value };
     for round in 0..4 {
         let at = 4 * SECOND + round * 6 * SECOND + prng.below(SECOND);
@@ -223,8 +223,8 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         let kind = match prng.below(6) {
             0 => configure("retention.bytes", "1500"),
             1 => configure("retention.ms", "2000"),
-            2 | 3 => Kind::Trim { quarters },
-            _ => Kind::Remake { topic },
+            2 | 3 => Kind::DeleteRecords { quarters },
+            _ => Kind::Recreate { topic },
         };
         let before = at - prng.below(SECOND);
         let (mailbox, time) = (METADATA, 9 * SECOND);
@@ -238,18 +238,18 @@ fn deletions(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
             1 => faults.push(timed(before, pick(shape, prng), store_fault(prng))),
             _ => {}
         }
-        faults.push(timed(at, Pick::Controller, kind));
+        faults.push(timed(at, Target::Controller, kind));
         faults.push(interruption(at, deletion_step(prng), shape, prng));
     }
     if prng.chance(2, 3) {
         // All brokers crash before they have checkpointed the new log start offset.
         let (at, order, spread) = (15 * SECOND, prng.next_u64(), 500 * MILLI);
         let loss = Loss::Unsynced;
-        faults.push(timed(at, Pick::Controller, Kind::Trim { quarters: 3 }));
+        faults.push(timed(at, Target::Controller, Kind::DeleteRecords { quarters: 3 }));
         faults.push(Fault {
             at,
-            on: Some((Sign::Records(DeleteStarted), 0)),
-            pick: Pick::Seen,
+            on: Some((Trigger::Records(DeleteStarted), 0)),
+            pick: Target::Triggered,
             kind: Kind::Blackout {
                 loss,
                 order,
@@ -270,13 +270,13 @@ fn unclean_elections(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     for round in 0..2 {
         let at = 2 * SECOND + round * 15 * SECOND + prng.below(2 * SECOND);
         let (down, at_call) = (2 * SECOND + prng.below(3 * SECOND), None);
-        let follower = Pick::FollowerOf(UNCLEAN_TOPIC);
+        let follower = Target::FollowerOf(UNCLEAN_TOPIC);
         faults.push(timed(at, follower, Kind::Restart { down }));
         let crash = Kind::Kill {
             down: 5 * SECOND + prng.below(4 * SECOND),
             at_call,
         };
-        faults.push(timed(at + down, Pick::LeaderOf(UNCLEAN_TOPIC), crash));
+        faults.push(timed(at + down, Target::LeaderOf(UNCLEAN_TOPIC), crash));
     }
     faults
 }
@@ -291,10 +291,10 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
     let mut faults = Vec::new();
     for round in 0..3 {
         let at = 6 * SECOND + round * 9 * SECOND + prng.below(2 * SECOND);
-        let (node, down) = (Pick::Follower(prng.next_u64()), prng.below(3 * SECOND));
+        let (node, down) = (Target::Follower(prng.next_u64()), prng.below(3 * SECOND));
         let kind = match prng.below(4) {
             0 => Kind::Restart { down: 5 * SECOND },
-            1 => Kind::Forget {
+            1 => Kind::LoseCheckpoint {
                 checkpoint: "log-start-offset-checkpoint",
                 is_older: false,
                 down,
@@ -307,7 +307,7 @@ fn new_replicas(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         faults.push(timed(later, node, Kind::Move { partition }));
         faults.push(timed(later, node, Kind::Reorder { partition, rotation }));
         if prng.chance(1, 2) {
-            faults.push(interruption(at + down, Sign::Offloads, shape, prng));
+            faults.push(interruption(at + down, Trigger::Offloads, shape, prng));
         }
     }
     faults
@@ -322,7 +322,7 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         is_everywhere: true,
         time,
     };
-    let (anywhere, mut faults) = (Pick::Node(0), Vec::new());
+    let (anywhere, mut faults) = (Target::Node(0), Vec::new());
     for round in 0..3 {
         let at = 8 * SECOND + round * 7 * SECOND;
         let (which, time) = (prng.next_u64(), 3 * SECOND + prng.below(3 * SECOND));
@@ -340,14 +340,14 @@ fn corruption(shape: &mut Shape, prng: &mut Prng) -> Vec<Fault> {
         } else {
             Kind::Restart { down }
         };
-        faults.push(timed(at, Pick::LeaderOf("t0"), kind));
+        faults.push(timed(at, Target::LeaderOf("t0"), kind));
     }
-    let leader = Pick::LeaderOf("t0");
+    let leader = Target::LeaderOf("t0");
     faults.push(timed(0, anywhere, store(StoreFault::Down, 5 * SECOND)));
-    faults.push(timed(4 * SECOND, leader, Kind::RotSnapshots));
+    faults.push(timed(4 * SECOND, leader, Kind::CorruptSnapshots));
     if prng.chance(1, 2) {
         let (which, time) = (prng.next_u64(), 6 * SECOND);
-        faults.push(timed(4 * SECOND, leader, Kind::Rot { which, time }));
+        faults.push(timed(4 * SECOND, leader, Kind::Corrupt { which, time }));
     }
     faults
 }

@@ -7,7 +7,7 @@ mod tiered;
 
 use std::ops::Range;
 
-use milena_sim::plan::{Cut, Fault, Kind, MILLI, Pick, Plan, SECOND, Peers};
+use milena_sim::plan::{Cut, Fault, Kind, MILLI, Target, Plan, SECOND, Peers};
 use milena_sim::{Outcome, Transcript, run};
 
 const SEEDS: Range<u64> = 1..9;
@@ -114,7 +114,7 @@ fn a_copy_is_whole_although_its_replicas_directory_failed_before_a_clean_stop() 
         let fault = |at, kind| Fault {
             at,
             on: None,
-            pick: Pick::Node(2),
+            pick: Target::Node(2),
             kind,
         };
         let rounds = (1..9).flat_map(|round| {
@@ -141,7 +141,7 @@ fn a_deleted_key_stays_deleted_although_a_copy_was_offline_while_its_log_was_com
         let fault = |at, kind| Fault {
             at,
             on: None,
-            pick: Pick::Node(node),
+            pick: Target::Node(node),
             kind,
         };
         let rounds = (0..2).flat_map(|round| {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Kind, Op, Outcome, Report, Rules, Step};
 
 /// The location of a value: a partition and an offset.
-pub(super) type Place = (u32, i64);
+pub(super) type Location = (u32, i64);
 
 /// A value that was sent.
 #[derive(Clone, Copy, Debug)]
@@ -20,10 +20,10 @@ pub(super) struct Sent {
 pub(super) struct Logs {
     pub sent: BTreeMap<u64, Sent>,
     /// Places where some poll found a value.
-    pub read: BTreeMap<Place, BTreeSet<u64>>,
+    pub read: BTreeMap<Location, BTreeSet<u64>>,
     /// The locations reported by polls and send responses.
-    known: BTreeMap<Place, BTreeSet<u64>>,
-    places: BTreeMap<u64, BTreeSet<Place>>,
+    known: BTreeMap<Location, BTreeSet<u64>>,
+    places: BTreeMap<u64, BTreeSet<Location>>,
 }
 
 impl Logs {
@@ -60,7 +60,7 @@ impl Logs {
         logs
     }
 
-    fn know(&mut self, place: Place, value: u64) {
+    fn know(&mut self, place: Location, value: u64) {
         self.known.entry(place).or_default().insert(value);
         self.places.entry(value).or_default().insert(place);
     }

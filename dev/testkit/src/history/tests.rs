@@ -2,7 +2,7 @@
 
 use super::*;
 
-const WHOLE: Rules = Rules {
+const STRICT: Rules = Rules {
     read_to_the_end: true,
     moving_positions: false,
 };
@@ -36,7 +36,7 @@ impl History {
 
     #[track_caller]
     fn shows(&self, kinds: &[&str]) {
-        assert_eq!(self.kinds(WHOLE), kinds);
+        assert_eq!(self.kinds(STRICT), kinds);
     }
 }
 
@@ -70,7 +70,7 @@ fn good() -> History {
 
 #[test]
 fn a_valid_history_passes() {
-    let report = check(&good().0, WHOLE);
+    let report = check(&good().0, STRICT);
     assert_eq!(report.anomalies, [], "{report}");
     assert_eq!((report.ops, report.ok, report.failed), (8, 6, 1));
     assert_eq!((report.unknown, report.sent, report.polled), (1, 8, 8));
@@ -82,7 +82,7 @@ fn a_valid_history_passes() {
 fn a_reader_that_stays_behind_is_measured() {
     let history = good().ok(9, vec![poll(0, &[])]);
     // At 80 it has nothing of partition 0, where 1 was acknowledged at 5.
-    assert_eq!(check(&history.0, WHOLE).worst_realtime_lag, 75);
+    assert_eq!(check(&history.0, STRICT).worst_realtime_lag, 75);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn an_acknowledged_value_that_was_never_read() {
     history.shows(&["unseen"]);
     let going_on = Rules {
         read_to_the_end: false,
-        ..WHOLE
+        ..STRICT
     };
     assert_eq!(history.kinds(going_on), [""; 0]);
 }
@@ -142,7 +142,7 @@ fn a_reader_that_skips_or_rewinds() {
         .shows(&["nonmonotonic-poll"]);
     let moving = Rules {
         moving_positions: true,
-        ..WHOLE
+        ..STRICT
     };
     let skipped = skip().ok(9, vec![poll(0, &[(6, 7)])]);
     assert_eq!(skipped.kinds(moving), [""; 0]);
@@ -189,7 +189,7 @@ fn cycles_that_are_allowed_are_counted() {
         .ok(9, vec![poll(1, &[(11, 93), (13, 91)])])
         .ok(8, vec![poll(0, &[(10, 90)]), poll(1, &[(11, 93)])])
         .ok(8, vec![poll(0, &[(12, 92)]), poll(1, &[(13, 91)])]);
-    let report = check(&history.0, WHOLE);
+    let report = check(&history.0, STRICT);
     assert_eq!(report.anomalies, [], "{report}");
     assert_eq!(report.allowed.get("G0"), Some(&1));
     // The other one: a poll of the good history ended amid a transaction.

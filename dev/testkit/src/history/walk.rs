@@ -7,15 +7,15 @@ use super::{Kind, Op, Outcome, Report, Rules, Step};
 
 /// Where one process is in one partition; `op` is the one that brought it there.
 #[derive(Clone, Copy)]
-struct At {
+struct Position {
     offset: i64,
     op: usize,
 }
 
 #[derive(Default)]
 struct Process {
-    sent: BTreeMap<u32, At>,
-    polled: BTreeMap<u32, At>,
+    sent: BTreeMap<u32, Position>,
+    polled: BTreeMap<u32, Position>,
     /// The highest offset that it has had, also before it was set back.
     furthest: BTreeMap<u32, i64>,
 }
@@ -31,14 +31,14 @@ pub(super) fn check_order(ops: &[Op], logs: &Logs, rules: Rules, report: &mut Re
                     partition, offset, ..
                 } => {
                     if let Some(offset) = *offset {
-                        let at = At { offset, op: index };
+                        let at = Position { offset, op: index };
                         sent(process, *partition, at, report);
                     }
                 }
                 Step::Poll { partition, records } => {
                     precommitted(ops, logs, index, records, report);
                     for (offset, _) in records {
-                        let at = At {
+                        let at = Position {
                             offset: *offset,
                             op: index,
                         };
@@ -56,7 +56,7 @@ pub(super) fn check_order(ops: &[Op], logs: &Logs, rules: Rules, report: &mut Re
     }
 }
 
-fn sent(process: &mut Process, partition: u32, at: At, report: &mut Report) {
+fn sent(process: &mut Process, partition: u32, at: Position, report: &mut Report) {
     let Some(before) = process.sent.insert(partition, at) else {
         return;
     };
@@ -75,7 +75,7 @@ fn polled(
     process: &mut Process,
     logs: &Logs,
     partition: u32,
-    at: At,
+    at: Position,
     rules: Rules,
     report: &mut Report,
 ) {
@@ -106,7 +106,7 @@ fn polled(
     }
 }
 
-fn after(partition: u32, before: At, at: At) -> String {
+fn after(partition: u32, before: Position, at: Position) -> String {
     format!(
         "{partition}: {} (op {}) after {} (op {})",
         at.offset, at.op, before.offset, before.op

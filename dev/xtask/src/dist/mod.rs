@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::release::{Built, Platform, debug_binary, succeed, version};
+use crate::release::{Binaries, Platform, debug_binary, succeed, version};
 use crate::{executable, files, image, macos, package};
 use options::Options;
 
@@ -106,7 +106,7 @@ fn from_binaries(options: &Options) -> Result<Vec<PathBuf>, String> {
         }
         if let Ok(Platform { arch, .. }) = Platform::find(name) {
             let tools = tools.clone();
-            linux.push(Built {
+            linux.push(Binaries {
                 arch,
                 binary,
                 tools,

@@ -36,7 +36,7 @@ const THREADS: &[&str] = &["thread::"];
 /// Banned everywhere: placeholders, debug output, and tests that are ignored without a reason.
 const BANNED: &[&str] = &["todo!", "unimplemented!", "dbg!", "#[ignore]"];
 /// Macros that panic on a closed pipe, as with `| head`. Tools use `say` instead.
-const LOUD: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
+const PRINT_MACROS: &[&str] = &["println!", "print!", "eprintln!", "eprint!"];
 const TOOLS: &[&str] = &["tools", "container", "milena"];
 /// Prefixes of user- and machine-specific paths. They are split so that this file does not contain them.
 const MACHINE_PATHS: &[[&str; 2]] = &[
@@ -124,7 +124,7 @@ fn banned_words(file: &TextFile) -> Vec<String> {
     };
     let threads = if below_edge && !tests { THREADS } else { &[] };
     let is_tool = file.krate().is_some_and(|krate| TOOLS.contains(&krate));
-    let loud = if is_tool && !tests { LOUD } else { &[] };
+    let loud = if is_tool && !tests { PRINT_MACROS } else { &[] };
     let code = source::code(&file.text);
     let mut wrong = Vec::new();
     for (at, line) in code.lines().enumerate() {

@@ -16,8 +16,8 @@ use super::marks::{self, Marks, Owner};
 use super::{Event, Failure, Goal, POLL_INTERVAL_MIN, State, Status, name, notes, propose};
 
 /// How often a settled cluster is examined. A shorter `balancer.settle.ms` shortens it.
-const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(60);
-const LOOK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// After an operator has cancelled our moves, we start none for this long.
 const PAUSE_AFTER_CANCELLATION: Duration = Duration::from_secs(900);
 
@@ -179,7 +179,7 @@ struct Balancer<'a> {
 fn look_interval(settings: &Settings) -> Duration {
     settings
         .settle_time
-        .clamp(LOOK_INTERVAL_MIN, LOOK_INTERVAL_MAX)
+        .clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
 }
 
 impl Balancer<'_> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use milena_balancer::Impossible;
+use milena_balancer::PlanError;
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
 use milena_protocol::{UnregisterBrokerRequest, UnregisterControllerRequest};
@@ -191,7 +191,7 @@ pub fn check(state: &State, broker: i32, throttle: Option<u64>) -> Result<Propos
         return Err(Failure::NotListed(broker));
     }
     if !status.is_registered && status.replicas == 0 && state.snapshot.lists_fenced_brokers {
-        return Err(Impossible::UnknownBroker(BrokerId(broker)).into());
+        return Err(PlanError::UnknownBroker(BrokerId(broker)).into());
     }
     check_quorum(state, broker)?;
     if state.snapshot.live_brokers().all(|live| live.id == broker) {
@@ -277,7 +277,7 @@ pub fn cordon_remains(broker: i32) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     SetCordon,
-    SeeCordon,
+    ObserveCordon,
     Drain,
     LeaveQuorum,
     Announce,
@@ -316,9 +316,9 @@ impl Removal {
             .get(&id)
             .filter(|broker| broker.log_dirs.is_ok() && broker.configs.is_ok());
         if status.is_cordoned {
-            self.done.insert(Step::SeeCordon);
+            self.done.insert(Step::ObserveCordon);
         } else if let Some(broker) = reachable {
-            if self.done.contains(&Step::SeeCordon) {
+            if self.done.contains(&Step::ObserveCordon) {
                 return Err(Failure::Cancelled);
             }
             if !self.done.contains(&Step::SetCordon) {
@@ -443,7 +443,7 @@ impl Removal {
             report(Event::Note(format!(
                 "The cordon of broker {id} is as it was before."
             )));
-        } else if self.done.contains(&Step::SetCordon) || self.done.contains(&Step::SeeCordon) {
+        } else if self.done.contains(&Step::SetCordon) || self.done.contains(&Step::ObserveCordon) {
             report(Event::Note(cordon_remains(id)));
         }
     }
@@ -498,7 +498,7 @@ pub async fn cancel(client: &mut Client, id: i32) -> Result<Cancelled, Failure> 
         && state.partitions_on(id).next().is_none()
         && state.snapshot.lists_fenced_brokers
     {
-        return Err(Impossible::UnknownBroker(BrokerId(id)).into());
+        return Err(PlanError::UnknownBroker(BrokerId(id)).into());
     }
     let mut notes = Vec::new();
     if let Some(broker) = broker.filter(|broker| broker.configs.is_ok()) {

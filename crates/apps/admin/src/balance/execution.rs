@@ -64,7 +64,7 @@ pub async fn execute(
 
 /// A move that has been started.
 #[derive(Debug)]
-struct Started<T> {
+struct StartedMove<T> {
     destination: T,
     bytes: u64,
     bytes_done: u64,
@@ -75,10 +75,10 @@ struct Started<T> {
     missing_since: Option<Instant>,
 }
 
-impl<T> Started<T> {
-    fn new(destination: T, bytes: u64) -> Started<T> {
+impl<T> StartedMove<T> {
+    fn new(destination: T, bytes: u64) -> StartedMove<T> {
         let closest = (u64::MAX, Instant::now());
-        Started {
+        StartedMove {
             destination,
             bytes,
             bytes_done: 0,
@@ -129,8 +129,8 @@ pub(super) struct Execution {
     rate: u64,
     queued: VecDeque<Move>,
     queued_dirs: VecDeque<DirMove>,
-    started: BTreeMap<TopicPartition, Started<Reassignment>>,
-    started_dirs: BTreeMap<Replica, Started<String>>,
+    started: BTreeMap<TopicPartition, StartedMove<Reassignment>>,
+    started_dirs: BTreeMap<Replica, StartedMove<String>>,
     /// The marks that were last written. A snapshot can be too old to show them.
     written: Marks,
     has_set_rates: bool,
@@ -187,13 +187,13 @@ impl Execution {
         let sizes = Sizes::of(state);
         let misled = self.follow(state, &sizes, report)?;
         self.follow_dirs(state, &sizes, report)?;
-        if !self.started.values().any(Started::is_blocked) {
+        if !self.started.values().any(StartedMove::is_blocked) {
             self.target_deadline = Instant::now() + TARGET_OUTAGE_MAX;
         }
         let is_idle = self.queued.is_empty()
             && self.queued_dirs.is_empty()
-            && self.started.values().all(Started::is_blocked)
-            && self.started_dirs.values().all(Started::is_blocked);
+            && self.started.values().all(StartedMove::is_blocked)
+            && self.started_dirs.values().all(StartedMove::is_blocked);
         // New plans wait for the next snapshot, which shows whether this one caught a partition in mid-change.
         let is_done = is_idle && self.plan(state, report)?;
         if is_idle {
@@ -230,12 +230,12 @@ impl Execution {
         for (partition, ongoing) in state.our_reassignments() {
             self.started
                 .entry(partition.clone())
-                .or_insert_with(|| Started::new(ongoing.clone(), 0));
+                .or_insert_with(|| StartedMove::new(ongoing.clone(), 0));
         }
         for (replica, dir) in state.our_dir_moves() {
             self.started_dirs
                 .entry(replica)
-                .or_insert_with(|| Started::new(dir, 0));
+                .or_insert_with(|| StartedMove::new(dir, 0));
         }
     }
 
@@ -499,7 +499,7 @@ impl Execution {
             .filter(|moved| accepted.contains(&moved.replica))
         {
             self.started_dirs
-                .insert(moved.replica, Started::new(moved.to, moved.bytes));
+                .insert(moved.replica, StartedMove::new(moved.to, moved.bytes));
         }
         Ok(())
     }
@@ -545,7 +545,7 @@ impl Execution {
                 Some(error) => self.last_refusal = format!("{}: {error}", name(&key(&moved))),
                 None => drop(self.started.insert(
                     key(&moved),
-                    Started::new(reassignment(&moved), moved.bytes_copied()),
+                    StartedMove::new(reassignment(&moved), moved.bytes_copied()),
                 )),
             }
         }

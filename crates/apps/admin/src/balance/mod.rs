@@ -23,7 +23,7 @@ mod tests;
 
 use std::time::Duration;
 
-use milena_balancer::Impossible;
+use milena_balancer::PlanError;
 pub use milena_balancer::{BrokerChange, Load, Move};
 use milena_base::{BrokerId, ErrorCode};
 use milena_client::{Client, Error};
@@ -52,7 +52,7 @@ pub enum Failure {
     #[error(transparent)]
     Request(#[from] Error),
     #[error(transparent)]
-    Impossible(#[from] Impossible),
+    Impossible(#[from] PlanError),
     #[error(transparent)]
     DirMove(#[from] DirMoveError),
     #[error("cannot fetch {what}: {error}")]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_balancer::{BrokerState, Impossible, Move, Plan};
+use milena_balancer::{BrokerState, PlanError, Move, Plan};
 
 use super::proposal::broker_state;
 use super::{Goal, State, Status, ids, key, log_dirs, marks, name};
@@ -135,8 +135,8 @@ pub(super) fn shared_racks(state: &State, moves: &[Move]) -> Option<String> {
     })
 }
 
-pub(super) fn skipped(partitions: &BTreeMap<TopicPartition, Impossible>) -> Option<String> {
-    let reasons: BTreeSet<String> = partitions.values().map(Impossible::to_string).collect();
+pub(super) fn skipped(partitions: &BTreeMap<TopicPartition, PlanError>) -> Option<String> {
+    let reasons: BTreeSet<String> = partitions.values().map(PlanError::to_string).collect();
     (!partitions.is_empty()).then(|| {
         format!(
             "{} cannot be repaired ({}): {}.",

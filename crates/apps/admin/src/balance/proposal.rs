@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use milena_balancer::{
-    self as planner, BrokerChange, BrokerState, Impossible, Move, Plan, Request,
+    self as planner, BrokerChange, BrokerState, PlanError, Move, Plan, Request,
 };
 use milena_base::BrokerId;
 
@@ -60,7 +60,7 @@ pub struct Proposal {
     /// Partitions that the goal must move when another client's reassignment has ended.
     pub deferred: Vec<TopicPartition>,
     /// Partitions that [`Goal::Replace`] cannot repair.
-    pub skipped: BTreeMap<TopicPartition, Impossible>,
+    pub skipped: BTreeMap<TopicPartition, PlanError>,
     /// The rate that will apply, in bytes per second.
     pub throttle: u64,
     /// How long the moves take at that rate. Records that arrive meanwhile add to it.

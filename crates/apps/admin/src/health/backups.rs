@@ -4,7 +4,7 @@ use super::{Report, abbreviated};
 use crate::Snapshot;
 use crate::snapshot::Broker;
 
-const ABOUT: &str = "backups";
+const CHECK: &str = "backups";
 const INTERVAL: &str = "remote.storage.backup.interval.ms";
 /// The parts of a backup are written independently, so a complete one can be two intervals old.
 const INTERVALS_MAX: u64 = 3;
@@ -17,7 +17,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
         .flat_map(|it| &it.backup.second_writer);
     if let Some(found) = second_writers.next() {
         report.problem(
-            ABOUT,
+            CHECK,
             format!("Remote storage has a second writer: {found}. Nothing is deleted from the store."),
             "Stop the cluster that is not meant to run, and follow \"Two clusters write to one store\" in \
              docs/operations/backup.md. Start every copy with remote.storage.read.only=true.",
@@ -36,7 +36,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
     if !others.is_empty() {
         let ids = abbreviated(others.iter().map(|broker| broker.id));
         return report.problem(
-            ABOUT,
+            CHECK,
             format!("Broker {ids} writes no backups although others do, so the backups can lack its partitions and the metadata."),
             format!("Set {INTERVAL} on every broker, or as a cluster-wide dynamic config. All brokers must run Milena."),
         );
@@ -49,7 +49,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
                     .saturating_add(MARGIN_MS) =>
         {
             report.problem(
-                ABOUT,
+                CHECK,
                 format!(
                     "There has been no complete backup for {} s, although one is due every {} s.",
                     age_ms / 1000,
@@ -60,7 +60,7 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
             );
         }
         Some(_) => {}
-        None => report.not_checked(ABOUT, "no broker has reported the age of the last backup"),
+        None => report.not_checked(CHECK, "no broker has reported the age of the last backup"),
     }
 }
 

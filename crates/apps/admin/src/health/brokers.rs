@@ -8,7 +8,7 @@ use super::{CommandLine, Report, abbreviated, counted, quorum};
 use crate::Snapshot;
 use crate::snapshot::Broker;
 
-const ABOUT: &str = "addresses";
+const CHECK: &str = "addresses";
 const OWN_ADDRESS: &str =
     "Give each broker its own address in advertised.listeners, and restart them.";
 
@@ -40,7 +40,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
             (Err(error), _) => unreachable(snapshot, broker, error, report),
             (_, Err(error)) if error.to_string().contains("Unexpected broker id") => report
                 .problem(
-                    ABOUT,
+                    CHECK,
                     format!("Broker {id} advertises {address}, but another broker responds there."),
                     OWN_ADDRESS,
                 ),
@@ -50,7 +50,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     }
     for (address, ids) in by_address.into_iter().filter(|(_, ids)| ids.len() > 1) {
         report.problem(
-            ABOUT,
+            CHECK,
             format!("Brokers {} all advertise {address}.", abbreviated(ids)),
             OWN_ADDRESS,
         );
@@ -74,7 +74,7 @@ fn fenced(snapshot: &Snapshot, id: i32, command: CommandLine<'_>, report: &mut R
         )
     };
     report.problem(
-        ABOUT,
+        CHECK,
         format!("Broker {id} is fenced: it is not running, or it cannot reach the controllers."),
         format!(
             "Start it, or check its log if it is running. If it is permanently lost, {removal}."
@@ -87,7 +87,7 @@ fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut
     let Error::Connect { reason, .. } = error else {
         let remedy = "Check the broker's log, and the security settings of the client and of the broker's listener.";
         return report.problem(
-            ABOUT,
+            CHECK,
             format!("The connection to broker {id} failed: {error}."),
             remedy,
         );
@@ -97,7 +97,7 @@ fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut
     if quorum::is_unavailable(snapshot) {
         let message = format!("Broker {id} does not respond at {address} ({reason}).");
         return report.problem(
-            ABOUT,
+            CHECK,
             message,
             "Start it, or check its log if it is running.",
         );
@@ -114,5 +114,5 @@ fn unreachable(snapshot: &Snapshot, broker: &Broker, error: &Error, report: &mut
     };
     let message =
         format!("Broker {id} advertises {address}, which is unreachable from here ({reason}).");
-    report.problem(ABOUT, message, remedy);
+    report.problem(CHECK, message, remedy);
 }

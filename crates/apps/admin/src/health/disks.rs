@@ -5,7 +5,7 @@ use crate::Snapshot;
 use crate::configs::Level;
 use crate::snapshot::{Broker, LogDir};
 
-const ABOUT: &str = "disks";
+const CHECK: &str = "disks";
 const GIB: f64 = 1_073_741_824.0;
 /// The free fraction of a disk below which it is a problem.
 const FREE_CRITICAL: f64 = 0.05;
@@ -21,12 +21,12 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         let id = broker.id;
         match &broker.log_dirs {
             Err(_) if broker.reached.is_err() => {
-                report.not_checked(ABOUT, format!("broker {id} is unreachable"))
+                report.not_checked(CHECK, format!("broker {id} is unreachable"))
             }
-            Err(error) => report.not_checked(ABOUT, error),
+            Err(error) => report.not_checked(CHECK, error),
             // Before version 3, DescribeLogDirs reports a denied request as an empty list.
             Ok(dirs) if dirs.is_empty() => {
-                report.not_checked(ABOUT, format!("broker {id} returned no log directory"))
+                report.not_checked(CHECK, format!("broker {id} returned no log directory"))
             }
             Ok(dirs) => {
                 for dir in dirs {
@@ -43,12 +43,12 @@ fn check_dir(id: i32, dir: &LogDir, usage: &mut DiskUsage, report: &mut Report) 
     let path = &dir.path;
     match (&dir.error, dir.usable_bytes, dir.total_bytes) {
         (Some(_), ..) => report.problem(
-            ABOUT,
+            CHECK,
             format!("The log directory {path} of broker {id} is offline, and so are its replicas."),
             "Find the disk error in the broker's log, repair or replace the disk, and restart the broker.",
         ),
         (None, Some(free), Some(total @ 1..)) => usage.add(&format!("{path} of broker {id}"), free, total),
-        _ => report.not_checked(ABOUT, format!("broker {id} does not report its free disk space")),
+        _ => report.not_checked(CHECK, format!("broker {id} does not report its free disk space")),
     }
 }
 
@@ -88,7 +88,7 @@ fn cordons(broker: &Broker, dirs: &[LogDir], command: CommandLine<'_>, report: &
         let balance = command("balance", "--execute");
         format!("To use them again, {action}. To empty them, run `{balance}`.")
     };
-    report.advice(ABOUT, message, remedy);
+    report.advice(CHECK, message, remedy);
 }
 
 /// Collects the directories that have little free space.
@@ -118,11 +118,11 @@ impl DiskUsage {
             let dirs = abbreviated(self.critical);
             let message =
                 format!("Almost no disk space is left in {dirs}. A full disk rejects writes.");
-            report.problem(ABOUT, message, DISK_REMEDY);
+            report.problem(CHECK, message, DISK_REMEDY);
         }
         if !self.low.is_empty() {
             report.advice(
-                ABOUT,
+                CHECK,
                 format!("Little disk space is left in {}.", abbreviated(self.low)),
                 DISK_REMEDY,
             );

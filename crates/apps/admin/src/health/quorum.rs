@@ -7,7 +7,7 @@ use super::{CommandLine, Report, counted};
 use crate::Snapshot;
 use crate::snapshot::{Quorum, ReplicaState};
 
-const ABOUT: &str = "quorum";
+const CHECK: &str = "quorum";
 /// Followers fetch from the leader at least twice a second.
 const SILENT_MS_MAX: i64 = 5_000;
 
@@ -65,7 +65,7 @@ pub(super) fn described<'a>(snapshot: &'a Snapshot, report: &mut Report) -> Opti
     match &snapshot.quorum {
         Ok(quorum) => return Some(quorum),
         Err(_) if is_unavailable(snapshot) => report.problem(
-            ABOUT,
+            CHECK,
             format!(
                 "No active controller responds: the quorum{} has lost its majority, or the broker cannot reach it. \
                  Until it is back, no leader can be elected and no topic can be changed.",
@@ -74,7 +74,7 @@ pub(super) fn described<'a>(snapshot: &'a Snapshot, report: &mut Report) -> Opti
             "Start the stopped controllers. Only if the disks of a majority are lost, stop all controllers and \
              brokers, and follow docs/operations/recover-quorum.md to run recover-quorum on one node.",
         ),
-        Err(error) => report.not_checked(ABOUT, error),
+        Err(error) => report.not_checked(CHECK, error),
     }
     None
 }
@@ -108,7 +108,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     let has_spare = voters - failed.len() > voters / 2 + 1;
     if failed.is_empty() && !has_spare && snapshot.brokers.len() > 1 {
         report.advice(
-            ABOUT,
+            CHECK,
             format!(
                 "The cluster has {}: if one stops, no leader can be elected and no topic can be changed.",
                 counted(voters, "controller", "controllers")
@@ -125,7 +125,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
         let (state, remedy) = diagnose(snapshot, voter, status, command);
         let id = voter.replica_id;
         report.problem(
-            ABOUT,
+            CHECK,
             format!("Controller {id} {state}. {consequence}"),
             remedy,
         );

@@ -6,7 +6,7 @@ use crate::Snapshot;
 use crate::balance::is_draining;
 use crate::racks::{count_racks, crowding};
 
-const ABOUT: &str = "racks";
+const CHECK: &str = "racks";
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     missing_racks(snapshot, report);
@@ -42,7 +42,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     if !exposed.is_empty() {
         let state = "so many replicas in one rack that its failure stops writes with acks=all";
         report.problem(
-            ABOUT,
+            CHECK,
             format!("{} {state}.", partitions_have(&exposed)),
             &remedy,
         );
@@ -50,7 +50,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     if !crowded.is_empty() {
         let state = "several replicas in one rack and none in another";
         report.advice(
-            ABOUT,
+            CHECK,
             format!("{} {state}.", partitions_have(&crowded)),
             &remedy,
         );
@@ -65,7 +65,7 @@ fn missing_racks(snapshot: &Snapshot, report: &mut Report) {
     let ids: Vec<i32> = without.map(|broker| broker.id).collect();
     if !ids.is_empty() && ids.len() < snapshot.brokers.len() {
         report.advice(
-            ABOUT,
+            CHECK,
             format!(
                 "Broker {} has no rack, although other brokers have one.",
                 abbreviated(ids)

@@ -10,20 +10,20 @@ use crate::reassignments::Reassignments;
 use crate::throttles::{FOLLOWER_RATE, LEADER_RATE};
 use crate::{Snapshot, TopicPartition};
 
-const ABOUT: &str = "reassignments";
+const CHECK: &str = "reassignments";
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     let ongoing = match &snapshot.reassignments {
         Ok(ongoing) => ongoing,
         Err(_) if quorum::is_unavailable(snapshot) => {
-            return report.not_checked(ABOUT, "no active controller responds");
+            return report.not_checked(CHECK, "no active controller responds");
         }
-        Err(error) => return report.not_checked(ABOUT, error),
+        Err(error) => return report.not_checked(CHECK, error),
     };
     let status = match State::new(snapshot.clone()) {
         Ok(state) => Status::of(&state),
         Err(failure) => {
-            report.not_checked(ABOUT, format!("the moves of milena balance: {failure}"));
+            report.not_checked(CHECK, format!("the moves of milena balance: {failure}"));
             Status::default()
         }
     };
@@ -62,7 +62,7 @@ pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
     in_progress(snapshot, moves, what, remedies, report);
     if status.has_idle_throttles {
         report.advice(
-            ABOUT,
+            CHECK,
             "The throttles of milena balance or decommission are set, but none of their moves is in progress.",
             format!("If that command was interrupted, run it again to resume, or remove its throttles with `{cancel}`."),
         );
@@ -104,7 +104,7 @@ fn in_progress(
     if !blocked.is_empty() {
         let missing = abbreviated(missing);
         report.problem(
-            ABOUT,
+            CHECK,
             format!(
                 "{} {what} to broker {missing}, which is offline.",
                 partitions_have(&blocked)
@@ -114,7 +114,7 @@ fn in_progress(
     }
     if !moving.is_empty() {
         report.advice(
-            ABOUT,
+            CHECK,
             format!("{} {what} in progress.", partitions_have(&moving)),
             format!(
                 "No action is needed. If `{list}` shows no progress, check the throttles and disks."
@@ -161,7 +161,7 @@ fn leftover_throttles(snapshot: &Snapshot, command: CommandLine<'_>, report: &mu
             &format!("--alter --entity-type brokers {entity} --delete-config {keys}"),
         );
         report.advice(
-            ABOUT,
+            CHECK,
             format!(
                 "A replication throttle is set on {}, but no reassignment is in progress.",
                 abbreviated(throttled.keys())

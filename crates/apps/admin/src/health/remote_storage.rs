@@ -8,7 +8,7 @@ use crate::Snapshot;
 use crate::configs::{Configs, Level};
 use crate::snapshot::Broker;
 
-const ABOUT: &str = "remote storage";
+const CHECK: &str = "remote storage";
 const DELETION: &str = "remote.storage.deletion.enable";
 const READ_ONLY: &str = "remote.storage.read.only";
 /// Uploads lag if more than this many segments, and more than [`LAG_BYTES_MIN`], are waiting.
@@ -41,7 +41,7 @@ fn failures(snapshot: &Snapshot, report: &mut Report) {
         return;
     };
     report.problem(
-        ABOUT,
+        CHECK,
         format!(
             "Remote storage has been failing on broker {} for {} s. {}.",
             abbreviated(failing.keys()),
@@ -86,7 +86,7 @@ fn uploads(snapshot: &Snapshot, report: &mut Report) {
         let configs = match &snapshot.topics[topic].configs {
             Ok(configs) if configs.boolean("remote.storage.enable") == Some(true) => configs,
             Err(error) if is_used => {
-                report.not_checked(ABOUT, error);
+                report.not_checked(CHECK, error);
                 continue;
             }
             _ => continue,
@@ -112,13 +112,13 @@ fn uploads(snapshot: &Snapshot, report: &mut Report) {
     if !unreported.is_empty() {
         let brokers = abbreviated(unreported);
         report.not_checked(
-            ABOUT,
+            CHECK,
             format!("broker {brokers} did not report its uploads, which only Milena does after it has loaded their metadata"),
         );
     }
     if !lagging.is_empty() {
         report.advice(
-            ABOUT,
+            CHECK,
             format!(
                 "{} more than {LAG_SEGMENTS} segments that wait to be uploaded, and that stay on the local disks until then.",
                 partitions_have(&lagging)
@@ -151,7 +151,7 @@ fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut
     let read_only = with(READ_ONLY, true);
     if !read_only.is_empty() {
         report.advice(
-            ABOUT,
+            CHECK,
             format!("{READ_ONLY} is true on broker {}: nothing is uploaded, deleted or backed up.", ids(&read_only)),
             "Keep this setting if the cluster is a copy of another one. Two clusters must never write to one location.",
         );
@@ -170,7 +170,7 @@ fn disabled_deletion(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut
     };
     let arguments = format!("--alter --entity-type brokers {entity} --add-config {DELETION}=true");
     report.advice(
-        ABOUT,
+        CHECK,
         format!(
             "{DELETION} is false on broker {}: expired segments, deleted topics and outdated backups stay in the bucket.",
             ids(&disabled)

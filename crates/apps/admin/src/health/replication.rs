@@ -7,7 +7,7 @@ use super::{CommandLine, Report, abbreviated, brokers, counted, quorum};
 use crate::snapshot::Partition;
 use crate::{Fetched, Snapshot};
 
-const ABOUT: &str = "replication";
+const CHECK: &str = "replication";
 /// The default of Kafka's `leader.imbalance.per.broker.percentage`.
 const IMBALANCE_PERCENT_MAX: usize = 10;
 
@@ -38,7 +38,7 @@ const FACTORS: [(&str, &str, &str); 4] = [
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     if quorum::is_unavailable(snapshot) {
         report.not_checked(
-            ABOUT,
+            CHECK,
             "leaders and in-sync replicas are not updated without an active controller",
         );
     }
@@ -62,7 +62,7 @@ pub(super) fn incomplete_topics(snapshot: &Snapshot, report: &mut Report) {
     if !hidden.is_empty() {
         let topics = counted(hidden.len(), "topic", "topics");
         report.not_checked(
-            ABOUT,
+            CHECK,
             format!("{topics} that this user may not describe, or just created or deleted"),
         );
     }
@@ -73,7 +73,7 @@ pub(super) fn incomplete_topics(snapshot: &Snapshot, report: &mut Report) {
     let failed: Vec<&String> = failed.map(|(name, _)| name).collect();
     if !failed.is_empty() {
         report.not_checked(
-            ABOUT,
+            CHECK,
             format!("the metadata of {} has an error", abbreviated(failed)),
         );
     }
@@ -120,7 +120,7 @@ fn factors(snapshot: &Snapshot, report: &mut Report) {
         .unzip();
     if !settings.is_empty() {
         report.problem(
-            ABOUT,
+            CHECK,
             format!(
                 "A replication factor exceeds the number of brokers ({brokers}), so these cannot be used: {}.",
                 features.join(", ")
@@ -145,7 +145,7 @@ fn lowered_factors(snapshot: &Snapshot, report: &mut Report) {
         .collect();
     if brokers > 1 && !settings.is_empty() {
         report.advice(
-            ABOUT,
+            CHECK,
             format!("Internal topics will be created with one replica, although the cluster has {brokers} brokers."),
             format!("Set {} on every broker and restart it.", settings.join(", ")),
         );
@@ -160,7 +160,7 @@ fn partitions(snapshot: &Snapshot, report: &mut Report) {
             leaderless.push(format!("{topic}-{index}"));
         } else if partition.isr.len() < partition.replicas.len() {
             let required = required_isr(snapshot, topic, partition).unwrap_or_else(|error| {
-                report.not_checked(ABOUT, format!("min.insync.replicas: {error}"));
+                report.not_checked(CHECK, format!("min.insync.replicas: {error}"));
                 0
             });
             let state = if partition.isr.len() < required {
@@ -197,7 +197,7 @@ fn partitions(snapshot: &Snapshot, report: &mut Report) {
     ] {
         if !names.is_empty() {
             report.problem(
-                ABOUT,
+                CHECK,
                 format!("{} {state}.", partitions_have(&names)),
                 &remedy,
             );
@@ -217,7 +217,7 @@ fn single_replicas(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut R
             &format!("--topic {first} --replication-factor {factor} --execute"),
         );
         report.advice(
-            ABOUT,
+            CHECK,
             format!(
                 "{} replication factor 1 ({}): the records are unavailable while their broker is down, and lost if \
                  its disk fails.",
@@ -248,7 +248,7 @@ fn leader_imbalance(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut 
             "--election-type preferred --all-topic-partitions",
         );
         report.advice(
-            ABOUT,
+            CHECK,
             format!(
                 "{} a leader other than the preferred replica, so the load may be uneven.",
                 partitions_have(&names)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Report, abbreviated, counted};
 use crate::Snapshot;
 
-const ABOUT: &str = "stray logs";
+const CHECK: &str = "stray logs";
 /// A quorum reaches this epoch only through a recovery or a restore.
 const RECOVERED_EPOCH_MIN: i32 = 10_000_000;
 
@@ -35,8 +35,8 @@ pub(super) fn check(snapshot: &Snapshot, report: &mut Report) {
     let quorum = snapshot.quorum.as_ref();
     if quorum.is_ok_and(|quorum| quorum.leader_epoch >= RECOVERED_EPOCH_MIN) {
         let cause = "The quorum was recovered, possibly from metadata that lacked their topics.";
-        report.problem(ABOUT, format!("{message} {cause}"), remedy);
+        report.problem(CHECK, format!("{message} {cause}"), remedy);
     } else {
-        report.advice(ABOUT, message, remedy);
+        report.advice(CHECK, message, remedy);
     }
 }

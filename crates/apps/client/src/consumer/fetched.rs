@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use milena_protocol::fetch_response::AbortedTransaction;
 use milena_records::{
-    Batch, Batches, Compression, ControlType, Header, Limits, Outline, Record, RecordError,
+    Batch, Batches, Compression, ControlType, Header, Limits, RecordOutline, Record, RecordError,
     TimestampType, batches,
 };
 
@@ -235,7 +235,7 @@ impl Fetched {
     }
 }
 
-fn without_contents(outline: Outline) -> Record {
+fn without_contents(outline: RecordOutline) -> Record {
     Record {
         offset: outline.offset,
         timestamp: outline.timestamp,

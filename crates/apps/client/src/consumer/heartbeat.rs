@@ -17,8 +17,8 @@ use super::{Consumer, Event, Protocol};
 use crate::{Error, Target};
 
 /// Member epochs with a special meaning in a request.
-const LEAVES: i32 = -1;
-const STATIC_MEMBER_LEAVES: i32 = -2;
+const LEAVE_EPOCH: i32 = -1;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A partition by its topic's id.
 type IdAndPartition = (Uuid, i32);
@@ -264,8 +264,8 @@ impl Consumer {
             group_id: group.id.clone(),
             member_id: group.member_id.clone(),
             member_epoch: match instance_id {
-                Some(_) => STATIC_MEMBER_LEAVES,
-                None => LEAVES,
+                Some(_) => STATIC_LEAVE_EPOCH,
+                None => LEAVE_EPOCH,
             },
             instance_id,
             ..Default::default()

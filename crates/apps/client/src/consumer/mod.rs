@@ -34,7 +34,7 @@ use group::Group;
 /// A missing topic is reported after this many metadata responses: before that, the broker may be creating it.
 const MISSING_REPORTED_AT: u32 = 3;
 /// The timeout of [`Consumer::close`].
-const CLOSE_LIMIT: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The topics or partitions to read.
 pub enum Subscription {
@@ -427,7 +427,7 @@ impl Consumer {
 
     /// Commits the offsets of the returned records and leaves the group. It gives up after a few seconds.
     pub async fn close(self) -> Result<(), Error> {
-        self.close_within(CLOSE_LIMIT).await
+        self.close_within(CLOSE_TIMEOUT).await
     }
 
     /// Like [`Consumer::close`], with a custom timeout. Reaching the timeout is not an error.

@@ -67,7 +67,7 @@ impl Record {
 
 /// A record that was not written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failed {
+pub struct FailedRecord {
     pub topic: Str,
     pub sizes: Sizes,
     pub tag: u64,
@@ -76,7 +76,7 @@ pub struct Failed {
 
 /// The records of a batch that was written, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct WrittenBatch {
     pub topic: Str,
     pub partition: i32,
     /// The offset of the first record; −1 with acks=0.
@@ -120,9 +120,9 @@ pub struct Producer {
     responses: JoinSet<responses::CompletedRequest>,
     refresh_metadata: bool,
     metadata_since: Instant,
-    failed: Vec<Failed>,
+    failed: Vec<FailedRecord>,
     /// `None` unless [`Producer::with_receipts`] was called.
-    written: Option<Vec<Written>>,
+    written: Option<Vec<WrittenBatch>>,
     /// Bytes of all batches in `queues`.
     buffered_bytes: usize,
     totals: Totals,
@@ -196,7 +196,7 @@ impl Producer {
     }
 
     /// Records that were written since the last call, if receipts are kept.
-    pub fn take_written(&mut self) -> Vec<Written> {
+    pub fn take_written(&mut self) -> Vec<WrittenBatch> {
         self.written
             .as_mut()
             .map(std::mem::take)
@@ -359,7 +359,7 @@ impl Producer {
     }
 
     /// Records that failed since the last call.
-    pub fn take_failed(&mut self) -> Vec<Failed> {
+    pub fn take_failed(&mut self) -> Vec<FailedRecord> {
         std::mem::take(&mut self.failed)
     }
 

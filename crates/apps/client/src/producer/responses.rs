@@ -6,7 +6,7 @@ use milena_protocol::produce_response::PartitionProduceResponse;
 use tokio::time::Instant;
 
 use super::batch::QueuedBatch;
-use super::{Failed, Producer, TopicPartition, Written};
+use super::{FailedRecord, Producer, TopicPartition, WrittenBatch};
 use crate::Error;
 
 /// The response to a request.
@@ -174,7 +174,7 @@ impl Producer {
         let at = self.position(tp, id);
         let batch = at.and_then(|at| self.take(tp, at));
         if let (Some(batch), Some(written)) = (batch, &mut self.written) {
-            written.push(Written {
+            written.push(WrittenBatch {
                 topic: tp.0.clone(),
                 partition: tp.1,
                 base_offset,
@@ -213,7 +213,7 @@ impl Producer {
             None => {}
         }
         self.totals.failed_records += batch.records.len() as u64;
-        let failed = batch.records.iter().map(|(tag, sizes)| Failed {
+        let failed = batch.records.iter().map(|(tag, sizes)| FailedRecord {
             topic: tp.0.clone(),
             sizes: *sizes,
             tag: *tag,

@@ -25,7 +25,7 @@ const END_VERSION_MAX: i16 = 4;
 const PRODUCE_VERSION_MAX: i16 = 11;
 
 /// The retry backoff while a new transaction waits for the previous one's markers to be written.
-const CONCURRENT_PAUSE: Duration = Duration::from_millis(20);
+const CONCURRENT_BACKOFF: Duration = Duration::from_millis(20);
 
 /// The transactional state of a producer.
 #[derive(Debug)]
@@ -245,7 +245,7 @@ impl Producer {
                     match checked {
                         Err(error) if error.code() == Some(ErrorCode::ConcurrentTransactions) => {
                             *coordinator = Some(at);
-                            sleep(CONCURRENT_PAUSE).await;
+                            sleep(CONCURRENT_BACKOFF).await;
                         }
                         Err(error) => return Err(error),
                         Ok(()) => {

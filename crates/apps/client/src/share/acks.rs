@@ -8,7 +8,7 @@ use crate::Error;
 use crate::consumer::TopicPartition;
 
 /// A partition by its topic's id.
-pub(super) type Part = (Uuid, i32);
+pub(super) type TopicIdPartition = (Uuid, i32);
 
 /// The type of an acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ pub enum Acknowledge {
 
 /// The result of acknowledgements for one partition.
 #[derive(Clone, Debug)]
-pub struct Settled {
+pub struct AckResult {
     pub place: TopicPartition,
     pub offsets: BTreeMap<i64, Acknowledge>,
     pub result: Result<(), Error>,
@@ -35,10 +35,10 @@ pub struct Settled {
 
 /// Acknowledgements for one leader.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Acks(pub BTreeMap<Part, BTreeMap<i64, Acknowledge>>);
+pub(super) struct Acks(pub BTreeMap<TopicIdPartition, BTreeMap<i64, Acknowledge>>);
 
 impl Acks {
-    pub fn add(&mut self, part: Part, offset: i64, what: Acknowledge) {
+    pub fn add(&mut self, part: TopicIdPartition, offset: i64, what: Acknowledge) {
         self.0.entry(part).or_default().insert(offset, what);
     }
 

@@ -9,7 +9,7 @@ use crate::Error;
 use crate::config::Properties;
 
 /// Consumer keys that do not apply to share consumers. As in Kafka, they are rejected.
-const NOT_FOR_SHARES: [&str; 10] = [
+const UNSUPPORTED_KEYS: [&str; 10] = [
     "auto.offset.reset",
     "enable.auto.commit",
     "group.instance.id",
@@ -43,7 +43,7 @@ impl ShareConfig {
     /// Reads the properties, using Kafka's defaults.
     pub fn new(properties: &BTreeMap<String, String>) -> Result<ShareConfig, Error> {
         let read = Properties(properties);
-        if let Some(key) = NOT_FOR_SHARES.iter().find(|key| read.text(key).is_some()) {
+        if let Some(key) = UNSUPPORTED_KEYS.iter().find(|key| read.text(key).is_some()) {
             let reason = format!("{key} cannot be set when using a share group.");
             return Err(Error::Config(reason));
         }

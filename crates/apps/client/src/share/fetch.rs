@@ -15,21 +15,21 @@ use milena_protocol::{
 };
 use tokio::time::{Duration, Instant};
 
-use super::acks::{Acks, Part, runs};
-use super::{Acknowledge, Event, Settled, ShareConsumer};
+use super::acks::{Acks, TopicIdPartition, runs};
+use super::{Acknowledge, Event, AckResult, ShareConsumer};
 use crate::consumer::Fetched;
 use crate::{Error, Target};
 
 /// Session epochs with a special meaning.
-const OPENS: i32 = 0;
-const CLOSES: i32 = -1;
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
 
 /// The share session with one leader.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     /// The session epoch of the next request.
     epoch: i32,
-    parts: BTreeSet<Part>,
+    parts: BTreeSet<TopicIdPartition>,
 }
 
 impl Session {
@@ -38,7 +38,7 @@ impl Session {
     }
 }
 
-fn by_topic<T>(parts: impl IntoIterator<Item = (Part, T)>) -> BTreeMap<Uuid, Vec<(i32, T)>> {
+fn by_topic<T>(parts: impl IntoIterator<Item = (TopicIdPartition, T)>) -> BTreeMap<Uuid, Vec<(i32, T)>> {
     let mut topics: BTreeMap<Uuid, Vec<(i32, T)>> = BTreeMap::new();
     for ((topic, partition), with) in parts {
         topics.entry(topic).or_default().push((partition, with));
@@ -53,7 +53,7 @@ impl ShareConsumer {
         if self.fetch_resume > now {
             return Ok(self.fetch_resume);
         }
-        let mut by_leader: BTreeMap<i32, BTreeSet<Part>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>> = BTreeMap::new();
         for part in &self.member.assigned {
             let name = self.client.name_of_topic(part.0);
             let leader = name.and_then(|name| self.client.leader(name, part.1).ok());
@@ -79,10 +79,10 @@ impl ShareConsumer {
         Ok(now + Duration::from_millis(500))
     }
 
-    async fn send_fetch(&mut self, node: i32, parts: BTreeSet<Part>) {
+    async fn send_fetch(&mut self, node: i32, parts: BTreeSet<TopicIdPartition>) {
         let mut acks = self.acks.remove(&node).unwrap_or_default();
         let session = self.sessions.entry(node).or_default();
-        if session.epoch == OPENS && !acks.is_empty() {
+        if session.epoch == INITIAL_EPOCH && !acks.is_empty() {
             // The leader has released the acquired records.
             let error = Error::NotKnown("The share session with the leader was closed".into());
             self.settle(std::mem::take(&mut acks), &|_| Err(error.clone()));
@@ -108,12 +108,12 @@ impl ShareConsumer {
     fn fetch_request(
         &mut self,
         node: i32,
-        parts: BTreeSet<Part>,
+        parts: BTreeSet<TopicIdPartition>,
         acks: &Acks,
     ) -> ShareFetchRequest {
         let session = self.sessions.entry(node).or_default();
-        let removed: Vec<Part> = session.parts.difference(&parts).copied().collect();
-        let mut batches: BTreeMap<Part, Vec<AcknowledgementBatch>> = parts
+        let removed: Vec<TopicIdPartition> = session.parts.difference(&parts).copied().collect();
+        let mut batches: BTreeMap<TopicIdPartition, Vec<AcknowledgementBatch>> = parts
             .difference(&session.parts)
             .map(|part| (*part, Vec::new()))
             .collect();
@@ -204,7 +204,7 @@ impl ShareConsumer {
         self.fill_ready()
     }
 
-    fn take_partition(&mut self, node: i32, part: Part, data: PartitionData) -> Result<(), Error> {
+    fn take_partition(&mut self, node: i32, part: TopicIdPartition, data: PartitionData) -> Result<(), Error> {
         match Error::check(data.error_code, data.error_message.as_deref()) {
             Ok(()) => {}
             Err(error) if error.is_retriable() => {
@@ -244,9 +244,9 @@ impl ShareConsumer {
         let epoch = self
             .sessions
             .get(&node)
-            .map_or(OPENS, |session| session.epoch);
+            .map_or(INITIAL_EPOCH, |session| session.epoch);
         let response = match epoch {
-            OPENS => Err(Error::NotKnown(
+            INITIAL_EPOCH => Err(Error::NotKnown(
                 "The share session with the leader was closed".into(),
             )),
             _ => self.call_acknowledge(node, epoch, &acks).await,
@@ -261,7 +261,7 @@ impl ShareConsumer {
     /// Closes the session, which releases its unacknowledged records.
     pub(super) async fn end_session(&mut self, node: i32) {
         let acks = self.acks.remove(&node).unwrap_or_default();
-        let response = self.call_acknowledge(node, CLOSES, &acks).await;
+        let response = self.call_acknowledge(node, FINAL_EPOCH, &acks).await;
         self.sessions.remove(&node);
         self.ready.retain(|delivery| delivery.node != node);
         self.acquired.forget(node);
@@ -312,7 +312,7 @@ impl ShareConsumer {
         };
         let topics = response.responses.iter();
         let parts = topics.flat_map(|t| t.partitions.iter().map(|p| (t.topic_id, p)));
-        let results: BTreeMap<Part, Result<(), Error>> = parts
+        let results: BTreeMap<TopicIdPartition, Result<(), Error>> = parts
             .map(|(id, p)| {
                 let result = Error::check(p.error_code, p.error_message.as_deref());
                 ((id, p.partition_index), result)
@@ -322,7 +322,7 @@ impl ShareConsumer {
     }
 
     /// Records the results of acknowledgements. Renewed records are returned to the caller again.
-    fn settle(&mut self, acks: Acks, result: &dyn Fn(&Part) -> Result<(), Error>) {
+    fn settle(&mut self, acks: Acks, result: &dyn Fn(&TopicIdPartition) -> Result<(), Error>) {
         for (part, offsets) in acks.0 {
             let result = result(&part);
             for (offset, _) in offsets.iter().filter(|(_, w)| **w == Acknowledge::Renew) {
@@ -331,7 +331,7 @@ impl ShareConsumer {
             }
             let name = self.client.name_of_topic(part.0).cloned();
             let acknowledged = offsets.into_iter().filter(|(_, w)| *w != Acknowledge::Gap);
-            let settled = Settled {
+            let settled = AckResult {
                 place: (name.unwrap_or_default(), part.1),
                 offsets: acknowledged.collect(),
                 result,

@@ -7,13 +7,13 @@ use milena_base::ErrorCode;
 use milena_protocol::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 use tokio::time::Instant;
 
-use super::acks::Part;
+use super::acks::TopicIdPartition;
 use super::{Event, ShareConsumer};
 use crate::{Error, Target};
 
 /// Member epochs with a special meaning.
-const JOINS: i32 = 0;
-const LEAVES: i32 = -1;
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
 
 /// This member's state in the group.
 pub(super) struct Membership {
@@ -21,7 +21,7 @@ pub(super) struct Membership {
     epoch: i32,
     coordinator: Option<i32>,
     /// The assigned partitions.
-    pub assigned: BTreeSet<Part>,
+    pub assigned: BTreeSet<TopicIdPartition>,
     heartbeat_in_flight: bool,
     next_heartbeat: Instant,
 }
@@ -30,7 +30,7 @@ impl Membership {
     pub fn new(member_id: Str) -> Membership {
         Membership {
             member_id,
-            epoch: JOINS,
+            epoch: JOIN_EPOCH,
             coordinator: None,
             assigned: BTreeSet::new(),
             heartbeat_in_flight: false,
@@ -65,7 +65,7 @@ impl ShareConsumer {
             }
         };
         self.member.coordinator = Some(coordinator);
-        let joins = self.member.epoch == JOINS;
+        let joins = self.member.epoch == JOIN_EPOCH;
         let request = ShareGroupHeartbeatRequest {
             subscribed_topic_names: joins.then(|| self.topics.clone()),
             ..self.heartbeat(self.member.epoch)
@@ -123,7 +123,7 @@ impl ShareConsumer {
         self.member.next_heartbeat = at;
         match error.code() {
             Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId) => {
-                self.member.epoch = JOINS;
+                self.member.epoch = JOIN_EPOCH;
                 self.member.assigned.clear();
                 Ok(())
             }
@@ -143,7 +143,7 @@ impl ShareConsumer {
         let (Some(coordinator), 1..) = (self.member.coordinator, self.member.epoch) else {
             return Ok(());
         };
-        let request = self.heartbeat(LEAVES);
+        let request = self.heartbeat(LEAVE_EPOCH);
         let connection = self
             .client
             .connection(Target::Coordinator(coordinator))

@@ -17,14 +17,14 @@ use milena_protocol::{ShareFetchResponse, ShareGroupHeartbeatResponse, Str};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, Instant, timeout_at};
 
-pub use acks::{Acknowledge, Settled};
+pub use acks::{Acknowledge, AckResult};
 pub use backlog::{Backlog, BacklogRecords, backlog};
 pub use config::ShareConfig;
 
 use crate::consumer::ConsumerRecord;
 use crate::metrics::Sensor;
 use crate::{Client, Error, Metric};
-use acks::{Acks, Part};
+use acks::{Acks, TopicIdPartition};
 use acquired::Acquired;
 use fetch::Session;
 use member::Membership;
@@ -38,7 +38,7 @@ pub struct Delivery {
     pub record: ConsumerRecord,
     /// The broker that delivered the record and must receive its acknowledgement.
     node: i32,
-    part: Part,
+    part: TopicIdPartition,
 }
 
 /// The response to a request in flight.
@@ -62,24 +62,24 @@ pub struct ShareConsumer {
     acquired: Acquired,
     ready: VecDeque<Delivery>,
     /// Records that were returned to the caller and are not acknowledged yet.
-    held: BTreeMap<(Part, i64), Delivery>,
+    held: BTreeMap<(TopicIdPartition, i64), Delivery>,
     /// Records to return again once their lock is renewed.
-    renewing: BTreeMap<(Part, i64), Delivery>,
+    renewing: BTreeMap<(TopicIdPartition, i64), Delivery>,
     /// Pending acknowledgements by leader.
     acks: BTreeMap<i32, Acks>,
-    settled: Vec<Settled>,
+    settled: Vec<AckResult>,
     /// The time of the next metadata refresh.
     refresh: Instant,
     fetch_resume: Instant,
     failures: u32,
     /// The number of consecutive metadata responses that lacked a topic.
     missed: u32,
-    figures: Figures,
+    figures: Totals,
 }
 
 /// Totals for the metrics.
 #[derive(Debug, Default)]
-struct Figures {
+struct Totals {
     fetch_bytes: Sensor,
     records: u64,
 }
@@ -106,7 +106,7 @@ impl ShareConsumer {
             fetch_resume: Instant::now(),
             failures: 0,
             missed: 0,
-            figures: Figures::default(),
+            figures: Totals::default(),
         }
     }
 
@@ -197,7 +197,7 @@ impl ShareConsumer {
     }
 
     /// The results of acknowledgements since the last call.
-    pub fn settled(&mut self) -> Vec<Settled> {
+    pub fn settled(&mut self) -> Vec<AckResult> {
         std::mem::take(&mut self.settled)
     }
 

@@ -28,13 +28,13 @@ const APIS: &[(ApiKey, i16)] = &[
 
 /// Connections that are open at the first fetch never respond again. Later connections are served.
 #[derive(Default)]
-struct Vanishing {
+struct VanishingBroker {
     vanished: AtomicBool,
     /// The number of requests received on dead connections.
     ignored: AtomicUsize,
 }
 
-impl Vanishing {
+impl VanishingBroker {
     fn serve(&self, socket: &TcpStream, port: u16) {
         let comes_later = self.vanished.load(Ordering::Relaxed);
         while let Some((api, header, _)) = next_request(socket) {
@@ -102,7 +102,7 @@ fn fetched() -> FetchResponse {
 fn the_consumer_reconnects_after_a_single_request_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("it is bound").port();
-    let broker = Arc::new(Vanishing::default());
+    let broker = Arc::new(VanishingBroker::default());
     let serving = broker.clone();
     std::thread::spawn(move || {
         for socket in listener.incoming() {

@@ -40,7 +40,7 @@ type Round = Vec<ErrorCode>;
 
 /// A batch as the broker received it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Got {
+struct ReceivedBatch {
     request: usize,
     partition: i32,
     /// Producer id and first sequence.
@@ -54,7 +54,7 @@ struct Broker {
     port: u16,
     rounds: Vec<Round>,
     gathered: Vec<(RequestHeader, Bytes)>,
-    got: Vec<Got>,
+    got: Vec<ReceivedBatch>,
     requests: usize,
     /// The last producer id issued on any connection.
     identities: Arc<AtomicI64>,
@@ -65,7 +65,7 @@ struct Broker {
 }
 
 /// Starts the scripted broker and returns its port and thread.
-fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Got>>) {
+fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<ReceivedBatch>>) {
     let mut rounds: Vec<Round> = rounds.iter().map(|round| round.to_vec()).collect();
     rounds.reverse();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -75,7 +75,7 @@ fn broker(rounds: &[&[ErrorCode]], forgets: bool) -> (u16, JoinHandle<Vec<Got>>)
         let identities = Arc::new(AtomicI64::new(6));
         let metadata_requests = Arc::new(AtomicI64::new(0));
         // The bootstrap connection, then the broker's.
-        let connections: Vec<JoinHandle<Vec<Got>>> = (0..2)
+        let connections: Vec<JoinHandle<Vec<ReceivedBatch>>> = (0..2)
             .map(|_| {
                 let (socket, _) = listener.accept().expect("a connection");
                 let (rounds, identities) = (rounds.clone(), identities.clone());
@@ -237,7 +237,7 @@ impl Broker {
             let value = record.expect("a good record").value.expect("a value");
             values.push(String::from_utf8(value.to_vec()).expect("text"));
         }
-        self.got.push(Got {
+        self.got.push(ReceivedBatch {
             request: self.requests,
             partition,
             producer: (header.producer_id(), header.base_sequence()),
@@ -252,15 +252,15 @@ fn send(
     rounds: &[&[ErrorCode]],
     properties: &[(&str, &str)],
     values: &[(i32, &str)],
-) -> (Vec<Got>, Vec<ErrorCode>) {
+) -> (Vec<ReceivedBatch>, Vec<ErrorCode>) {
     send_to(broker(rounds, false), properties, values)
 }
 
 fn send_to(
-    (port, served): (u16, JoinHandle<Vec<Got>>),
+    (port, served): (u16, JoinHandle<Vec<ReceivedBatch>>),
     properties: &[(&str, &str)],
     values: &[(i32, &str)],
-) -> (Vec<Got>, Vec<ErrorCode>) {
+) -> (Vec<ReceivedBatch>, Vec<ErrorCode>) {
     let mut all: BTreeMap<String, String> = properties
         .iter()
         .map(|(key, value)| (key.to_string(), value.to_string()))
@@ -291,8 +291,8 @@ fn send_to(
     (got, codes.collect())
 }
 
-fn lines(got: &[Got]) -> Vec<String> {
-    let line = |got: &Got| {
+fn lines(got: &[ReceivedBatch]) -> Vec<String> {
+    let line = |got: &ReceivedBatch| {
         let (id, sequence) = got.producer;
         let code = match got.code {
             ErrorCode::None => String::new(),
@@ -369,7 +369,7 @@ fn batches_after_a_failed_one_are_resent_in_order() {
         ErrorCode::OutOfOrderSequenceNumber,
     );
     let (got, failed) = send(&[&[OK], &[moved, behind, behind]], &[SINGLE], &values);
-    let written: Vec<Got> = got.iter().filter(|got| got.code == OK).cloned().collect();
+    let written: Vec<ReceivedBatch> = got.iter().filter(|got| got.code == OK).cloned().collect();
     let values: Vec<&str> = written.iter().map(|got| got.value.as_str()).collect();
     assert_eq!(
         (values, failed),

@@ -22,7 +22,7 @@ use crate::parts::{
     Button, ROWS_MAX, choice, field, form, hidden, left, many, other_pages, search, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/rights",
@@ -54,7 +54,7 @@ const OPERATIONS: [Operation; 13] = [
     Operation::TwoPhaseCommit,
 ];
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     if visit.form.is_some() {
         return match visit.field("remove") {
             "" => add(&mut visit).await,
@@ -64,7 +64,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let acls = match describe(&mut visit.client).await {
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             let body = html! { p { "The brokers have no authorizer, so every operation is allowed. To enable ACLs, set " code { "authorizer.class.name" } "." } };
-            return Shown::page("ACLs", body);
+            return PageResponse::page("ACLs", body);
         }
         acls => acls?,
     };
@@ -80,7 +80,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let found: Vec<&AccessControlEntryRecord> = acls.iter().filter(fits).collect();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let shown = found.iter().skip(from).take(ROWS_MAX);
-    Shown::page(
+    PageResponse::page(
         "ACLs",
         html! {
             h2 { "Check access" }
@@ -145,7 +145,7 @@ fn operations() -> Vec<(&'static str, &'static str)> {
     named.map(|name| (name, name)).collect()
 }
 
-fn access_form(visit: &Visit) -> Markup {
+fn access_form(visit: &PageContext) -> Markup {
     let fields = html! {
         (field("User", "who", visit.field("who"), "alice"))
         (choice("Operation", "operation", &operations(), visit.field("operation")))
@@ -157,7 +157,7 @@ fn access_form(visit: &Visit) -> Markup {
 }
 
 /// Evaluates the current ACLs with the brokers' authorizer.
-fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
+fn verdict(visit: &PageContext, acls: &[AccessControlEntryRecord]) -> Result<Markup, PageError> {
     let who = visit.field("who").to_owned();
     let principal = if who.contains(':') {
         Principal::parse(&who).ok_or_else(|| PageError::wrong("The principal is invalid."))?
@@ -211,7 +211,7 @@ fn verdict(visit: &Visit, acls: &[AccessControlEntryRecord]) -> Result<Markup, P
     })
 }
 
-fn rows<'a>(visit: &Visit, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
+fn rows<'a>(visit: &PageContext, acls: impl Iterator<Item = &'a AccessControlEntryRecord>) -> Markup {
     let row = |acl: &AccessControlEntryRecord| {
         let kind = ResourceType::from_code(acl.resource_type).map_or("", ResourceType::name);
         let operation = AclOperation::from_code(acl.operation).map_or("", AclOperation::name);
@@ -237,7 +237,7 @@ fn rows<'a>(visit: &Visit, acls: impl Iterator<Item = &'a AccessControlEntryReco
     table(&columns, acls.map(row))
 }
 
-fn removal(visit: &Visit, acl: &AccessControlEntryRecord) -> Markup {
+fn removal(visit: &PageContext, acl: &AccessControlEntryRecord) -> Markup {
     let codes = [
         acl.resource_type,
         acl.pattern_type,
@@ -252,13 +252,13 @@ fn removal(visit: &Visit, acl: &AccessControlEntryRecord) -> Markup {
     form(
         visit,
         PAGE.path,
-        Button::Destroys("Remove"),
+        Button::Destructive("Remove"),
         fields,
         html! {},
     )
 }
 
-fn addition(visit: &Visit) -> Markup {
+fn addition(visit: &PageContext) -> Markup {
     let permissions = [("allow", "Allow"), ("deny", "Deny")];
     let patterns = [("literal", "Literal"), ("prefixed", "Prefixed")];
     let fields = html! {
@@ -281,10 +281,10 @@ fn addition(visit: &Visit) -> Markup {
         (visit.tools.line("kafka-acls", rest, &values))
         p.soft { "For other resource types, replace --topic with --group, --cluster or --transactional-id." }
     };
-    form(visit, PAGE.path, Button::Does("Add"), fields, line)
+    form(visit, PAGE.path, Button::Normal("Add"), fields, line)
 }
 
-async fn add(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn add(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let known = |name: &str, code: Option<i8>| {
         code.ok_or_else(|| PageError::wrong(format!("{name:?} is not a valid choice.")))
     };
@@ -341,7 +341,7 @@ async fn add(visit: &mut Visit) -> Result<Shown, PageError> {
     visit.done_with_warning("The ACL was added.", warning, PAGE.path)
 }
 
-async fn remove(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn remove(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let codes = visit.field("remove").split(' ').map(str::parse::<i8>);
     let codes: Vec<i8> = codes.filter_map(Result::ok).collect();
     let [kind, pattern, operation, permission] = codes[..] else {

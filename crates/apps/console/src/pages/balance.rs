@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use crate::parts::{ROWS_MAX, bytes, choice, left, many, right, search, span, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/balance",
@@ -19,7 +19,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let field = visit.field("broker").to_owned();
     let broker = (!field.is_empty())
         .then(|| field.parse::<i32>())
@@ -53,7 +53,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
             .iter()
             .map(|(value, text)| (value.as_str(), text.as_str())),
     );
-    Shown::page(
+    PageResponse::page(
         "Balance",
         html! {
             div id="now" data-fresh="5" data-from=(refresh) { (progress(&Status::of(&state))) (decommissions(&state, broker)) }

@@ -17,7 +17,7 @@ use crate::parts::{
     tiles,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/brokers/{}",
@@ -31,7 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A topic, a partition's index, and its replicas.
 type Hosted<'a> = (&'a str, i32, &'a Partition);
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let name = visit.names[0].clone();
     let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
     let broker = name.parse().ok().and_then(|id| snapshot.brokers.get(&id));
@@ -68,7 +68,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         (partitions(broker, hosted.iter().skip(from).take(ROWS_MAX)))
         (other_pages(&visit.query, &format!("{}#partitions", path(&["brokers", &name])), from, hosted.len()))
     };
-    Shown::page(format!("Broker {name}"), body)
+    PageResponse::page(format!("Broker {name}"), body)
 }
 
 fn stored_bytes(dir: &LogDir) -> i64 {

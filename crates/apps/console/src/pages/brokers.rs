@@ -10,7 +10,7 @@ use milena_admin::snapshot::{Broker, LogDir};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{byte_rate, bytes, count, latency, left, right, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/brokers",
@@ -21,12 +21,12 @@ pub const PAGE: Page = Page {
 /// The timeout of a snapshot.
 pub const TIMEOUT: Duration = Duration::from_secs(4);
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let snapshot = Snapshot::take_without_topic_configs(&mut visit.client, TIMEOUT).await?;
     let live: Vec<i32> = snapshot.live_brokers().map(|broker| broker.id).collect();
     let load = Load::fetch(&mut visit.client, &live, None).await;
     let body = html! { div id="now" data-fresh=(STEP_SECONDS) { (brokers(&snapshot, &load)) } };
-    Shown::page("Brokers", body)
+    PageResponse::page("Brokers", body)
 }
 
 pub fn link(id: i32) -> Markup {

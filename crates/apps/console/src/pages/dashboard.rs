@@ -17,7 +17,7 @@ use crate::parts::{
     Series, bytes, count, left, produce_latency, right, table, throughput, tiles, timeline,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit, new_client};
+use crate::visit::{Page, PageResponse, PageContext, new_client};
 
 pub const PAGE: Page = Page {
     path: "/",
@@ -39,7 +39,7 @@ struct Lags {
     warnings: Vec<String>,
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let mut group_client = new_client(&visit.session);
     let (snapshot, lags) = tokio::join!(
         Snapshot::take(&mut visit.client, TIMEOUT),
@@ -85,7 +85,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
             html! {}
         }
     };
-    Shown::page(
+    PageResponse::page(
         "Dashboard",
         html! { div id="now" data-fresh=(STEP_SECONDS) { (findings(&report)) (details) } },
     )

@@ -15,7 +15,7 @@ use crate::parts::{
     span, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/groups/{}",
@@ -30,7 +30,7 @@ pub fn tabs(group: &str, here: &str) -> Markup {
     parts::tabs("This group", &["groups", group], &TABS, here)
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let id = visit.names[0].clone();
     if visit.form.is_some() {
         check_confirmed(&visit, &id)?;
@@ -51,7 +51,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         .collect();
     let lags = Lags::fetch(&mut visit.client, [&offsets, &assigned], i64::MAX).await;
     let samples = groups::lag_history(&mut visit.client, &id).await;
-    Shown::page(
+    PageResponse::page(
         id.clone(),
         html! {
             (tabs(&id, ""))
@@ -189,7 +189,7 @@ fn history(lags: &BTreeMap<i16, Lag>) -> Markup {
     }
 }
 
-fn deletion(visit: &Visit, id: &str) -> Markup {
+fn deletion(visit: &PageContext, id: &str) -> Markup {
     let line = visit.tools.line(
         "kafka-consumer-groups",
         "--delete --group {group}",
@@ -199,6 +199,6 @@ fn deletion(visit: &Visit, id: &str) -> Markup {
     html! {
         h2 { "Delete" }
         p.soft { "This deletes the group's committed offsets, but no records." }
-        (form(visit, &path(&["groups", id]), Button::Destroys("Delete group"), fields, line))
+        (form(visit, &path(&["groups", id]), Button::Destructive("Delete group"), fields, line))
     }
 }

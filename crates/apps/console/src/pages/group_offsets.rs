@@ -10,19 +10,19 @@ use milena_web::path;
 
 use super::group::tabs;
 use super::records::filter::time;
-use crate::queries::{self, Time};
+use crate::queries::{self, OffsetSpec};
 use crate::parts::{Button, choice, count, field, form, hidden, left, many, right, search, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
-const HERE: &str = "offsets";
+const TAB: &str = "offsets";
 pub const PAGE: Page = Page {
     path: "/groups/{}/offsets",
     name: None,
     show: |visit| Box::pin(show(visit)),
 };
 
-const TO: [(&str, &str); 5] = [
+const TARGETS: [(&str, &str); 5] = [
     ("earliest", "Earliest"),
     ("latest", "Latest"),
     ("time", "Time"),
@@ -33,7 +33,7 @@ const TO: [(&str, &str); 5] = [
 /// The current and the new offset of each partition.
 type Plan = BTreeMap<TopicPartition, (Option<i64>, i64)>;
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let group = visit.names[0].clone();
     let committed = groups::committed_by(&mut visit.client, &group).await?;
     let committed: BTreeMap<TopicPartition, i64> = committed
@@ -53,22 +53,22 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     topics.dedup();
     let fields = html! {
         (field("Topic", "topic", visit.field("topic"), topics.first().copied().unwrap_or("orders")))
-        (choice("Reset to", "to", &TO, &to))
+        (choice("Reset to", "to", &TARGETS, &to))
         (field("Time, offset or shift", "at", visit.field("at"), "2h, 1700, -10"))
     };
-    Shown::page(
+    PageResponse::page(
         group.clone(),
         html! {
-            (tabs(&group, HERE))
+            (tabs(&group, TAB))
             p.soft { "Stop the group's members first. If no topic is given, all topics with committed offsets are reset." }
-            (search(&path(&["groups", &group, HERE]), "Preview", fields))
+            (search(&path(&["groups", &group, TAB]), "Preview", fields))
             @if let Some(plan) = &plan { (shown(&visit, &group, plan)) }
         },
     )
 }
 
 async fn plan(
-    visit: &mut Visit,
+    visit: &mut PageContext,
     to: &str,
     committed: &BTreeMap<TopicPartition, i64>,
 ) -> Result<Plan, PageError> {
@@ -78,8 +78,8 @@ async fn plan(
     );
     let client = &mut visit.client;
     let partitions = partitions(client, &topic, committed).await?;
-    let begins = queries::offsets(client, &partitions, Time::Beginning).await?;
-    let end_offsets = queries::offsets(client, &partitions, Time::End).await?;
+    let begins = queries::offsets(client, &partitions, OffsetSpec::Beginning).await?;
+    let end_offsets = queries::offsets(client, &partitions, OffsetSpec::End).await?;
     let number = || -> Result<i64, PageError> {
         at.parse()
             .map_err(|_| PageError::wrong(format!("{at:?} is not a number.")))
@@ -89,7 +89,7 @@ async fn plan(
         "latest" => end_offsets.clone(),
         "time" => {
             let mut found =
-                queries::offsets(client, &partitions, Time::At(time(&at, now_millis())?)).await?;
+                queries::offsets(client, &partitions, OffsetSpec::At(time(&at, now_millis())?)).await?;
             // If all records are older, the end offset is used.
             found.retain(|_, offset| *offset >= 0);
             end_offsets.clone().into_iter().chain(found).collect()
@@ -149,7 +149,7 @@ async fn partitions(
     Ok(committed.keys().cloned().collect())
 }
 
-fn shown(visit: &Visit, group: &str, plan: &Plan) -> Markup {
+fn shown(visit: &PageContext, group: &str, plan: &Plan) -> Markup {
     let row = |(partition, (before, after)): (&TopicPartition, &(Option<i64>, i64))| {
         let by = before.map(|before| after - before);
         vec![
@@ -197,11 +197,11 @@ fn shown(visit: &Visit, group: &str, plan: &Plan) -> Markup {
     html! {
         h2 { "Preview" }
         (table(&columns, plan.iter().map(row)))
-        (form(visit, &path(&["groups", group, HERE]), Button::Destroys("Reset offsets"), fields, html! { div.line { code { (line) } } }))
+        (form(visit, &path(&["groups", group, TAB]), Button::Destructive("Reset offsets"), fields, html! { div.line { code { (line) } } }))
     }
 }
 
-async fn set(visit: &mut Visit, group: &str, plan: &Plan) -> Result<Shown, PageError> {
+async fn set(visit: &mut PageContext, group: &str, plan: &Plan) -> Result<PageResponse, PageError> {
     // For a group with members, the broker would return an unhelpful error code.
     if let Ok(described) = groups::describe(&mut visit.client, group).await
         && !described.members.is_empty()

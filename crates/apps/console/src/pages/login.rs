@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use milena_client::Error;
 use milena_web::{Pairs, Request, Response};
 
-use crate::parts::{Frame, error_banner};
+use crate::parts::{Layout, error_banner};
 use crate::session::Session;
 use crate::site::{self, Site};
 use crate::page_error::PageError;
@@ -84,7 +84,7 @@ fn page(site: &Site, error: Option<&PageError>) -> Response {
             button { "Log in" }
         }
     };
-    let frame = Frame {
+    let frame = Layout {
         session: None,
         page: None,
         title: "Log in",

@@ -9,7 +9,7 @@ use milena_web::path;
 
 use crate::parts::{Button, choice, field, form};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/new-topic",
@@ -17,7 +17,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-const LINE: &str = "--create --topic {topic}[ --partitions {partitions}][ --replication-factor {replicas}][ --config cleanup.policy={cleanup}]";
+const ARGUMENTS: &str = "--create --topic {topic}[ --partitions {partitions}][ --replication-factor {replicas}][ --config cleanup.policy={cleanup}]";
 const CLEANUPS: [(&str, &str); 4] = [
     ("", "broker default"),
     ("delete", "delete"),
@@ -25,7 +25,7 @@ const CLEANUPS: [(&str, &str); 4] = [
     ("compact,delete", "compact and delete"),
 ];
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     if visit.form.is_some() {
         return create(&mut visit).await;
     }
@@ -35,14 +35,14 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         (field("Replication factor", "replicas", "", "broker default"))
         (choice("Cleanup policy", "cleanup", &CLEANUPS, ""))
     };
-    let line = visit.tools.line("kafka-topics", LINE, &[]);
-    Shown::page(
+    let line = visit.tools.line("kafka-topics", ARGUMENTS, &[]);
+    PageResponse::page(
         "New topic",
-        form(&visit, PAGE.path, Button::Does("Create"), fields, line),
+        form(&visit, PAGE.path, Button::Normal("Create"), fields, line),
     )
 }
 
-async fn create(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn create(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let topic = CreatableTopic {
         name: Str::copy(visit.field("topic")),
         num_partitions: number(visit, "partitions")?,
@@ -77,7 +77,7 @@ async fn create(visit: &mut Visit) -> Result<Shown, PageError> {
 }
 
 /// An empty field yields −1, which selects the broker's default.
-fn number<N: std::str::FromStr + From<i8>>(visit: &Visit, name: &str) -> Result<N, PageError> {
+fn number<N: std::str::FromStr + From<i8>>(visit: &PageContext, name: &str) -> Result<N, PageError> {
     match visit.field(name) {
         "" => Ok(N::from(-1)),
         text => text

@@ -8,7 +8,7 @@ use milena_web::path;
 use crate::lag::backlog;
 use crate::parts::{count, left, right, span, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/queues/{}",
@@ -16,7 +16,7 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let id = visit.names[0].clone();
     let all = backlog(&mut visit.client, &id).await?;
     let rows = all.iter().map(|((topic, partition), backlog)| {
@@ -40,7 +40,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         "--describe --backlog --group {group}",
         &[("group", &id)],
     );
-    Shown::page(
+    PageResponse::page(
         id.clone(),
         html! {
             div id="now" data-fresh="5" {

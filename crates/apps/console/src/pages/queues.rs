@@ -1,14 +1,14 @@
 //! Lists the share groups (queues) with their ready, locked, delayed and dead records.
 
 use maud::{Markup, html};
-use milena_client::groups::{self, Listed};
+use milena_client::groups::{self, GroupListing};
 use milena_client::share::Backlog;
 use milena_web::path;
 
 use crate::lag::backlog;
 use crate::parts::{ROWS_MAX, count, field, left, many, other_pages, right, search, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/queues",
@@ -19,13 +19,13 @@ pub const PAGE: Page = Page {
 /// Records are counted for only this many groups, because each takes several requests.
 const COUNTED_MAX: usize = 20;
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let filter = visit.field("find").to_lowercase();
     let from: usize = visit.field("from").parse().unwrap_or(0);
     let mut all = groups::list_all(&mut visit.client).await?;
     all.retain(|group| group.group_type == "Share" && group.id.to_lowercase().contains(&filter));
     let found = all.len();
-    let shown: Vec<Listed> = all.into_iter().skip(from).take(ROWS_MAX).collect();
+    let shown: Vec<GroupListing> = all.into_iter().skip(from).take(ROWS_MAX).collect();
     let mut rows = Vec::new();
     for (at, group) in shown.iter().enumerate() {
         let counted = if at < COUNTED_MAX {
@@ -44,7 +44,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         right("Delayed"),
         right("Dead"),
     ];
-    Shown::page(
+    PageResponse::page(
         "Queues",
         html! {
             div.toolbar {
@@ -66,7 +66,7 @@ fn sums<'a>(all: impl Iterator<Item = &'a Backlog>) -> [i64; 4] {
     })
 }
 
-fn row(group: &Listed, totals: Option<[i64; 4]>) -> Vec<Markup> {
+fn row(group: &GroupListing, totals: Option<[i64; 4]>) -> Vec<Markup> {
     let mut cells = vec![
         html! { a href=(path(&["queues", &group.id])) { (group.id) } },
         html! { (group.state) },

@@ -8,7 +8,7 @@ use milena_protocol::describe_client_quotas_response::EntryData;
 use crate::queries;
 use crate::parts::{Button, choice, count, field, form, left, many, right, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/quotas",
@@ -33,7 +33,7 @@ const ENTITIES: [(&str, &str, &str); 3] = [
 /// Selects the default entity.
 const DEFAULT: &str = "*";
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     if visit.form.is_some() {
         return set(&mut visit).await;
     }
@@ -52,14 +52,14 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let line = visit
         .tools
         .line("kafka-configs", &rest, &[("key", KEYS[0].0)]);
-    Shown::page(
+    PageResponse::page(
         "Quotas",
         html! {
             p { (many(all.len(), "quota")) ". The most specific one applies: user and client id together, then the user, then the client id." }
             (rows(&all))
             h2 { "Set a quota" }
             p.soft { "* sets the default for entities without their own quota. On the command line, use --entity-default instead of a name." }
-            (form(&visit, PAGE.path, Button::Does("Set"), fields, line))
+            (form(&visit, PAGE.path, Button::Normal("Set"), fields, line))
         },
     )
 }
@@ -108,7 +108,7 @@ fn rows(all: &[EntryData]) -> Markup {
     table(&columns, each.map(row))
 }
 
-async fn set(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn set(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let given: Vec<(&'static str, String)> = ENTITIES
         .iter()
         .map(|(kind, _, _)| (*kind, visit.field(kind).to_owned()))

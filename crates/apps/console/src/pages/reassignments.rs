@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::queries::{self, Directories, Partition};
 use crate::parts::{Button, bytes, form, hidden, left, many, right, span, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/work",
@@ -20,15 +20,15 @@ pub const PAGE: Page = Page {
 };
 
 /// The speed of a copy is measured over this time.
-const MEASURED: Duration = Duration::from_millis(700);
+const MEASURE_INTERVAL: Duration = Duration::from_millis(700);
 
 /// A replica that is being copied: the broker, the partition, and whether it moves between directories of that broker.
-type Copied = (i32, Partition, bool);
+type ReplicaCopy = (i32, Partition, bool);
 
 /// The bytes copied so far, and the total.
-type Progress = BTreeMap<Copied, (i64, i64)>;
+type Progress = BTreeMap<ReplicaCopy, (i64, i64)>;
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     if visit.form.is_some() {
         return cancel(&mut visit).await;
     }
@@ -39,11 +39,11 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let after = if before.is_empty() {
         Progress::new()
     } else {
-        sleep(MEASURED).await;
+        sleep(MEASURE_INTERVAL).await;
         progress(&queries::directories(&mut visit.client, None).await, &moves)
     };
     let line = visit.tools.text("kafka-reassign-partitions", "--list", &[]);
-    Shown::page(
+    PageResponse::page(
         "Reassignments",
         html! {
             div id="now" data-fresh="5" {
@@ -100,13 +100,13 @@ fn replicas(
 }
 
 fn copies(before: &Progress, after: &Progress) -> Markup {
-    let row = |(copied, (there, all)): (&Copied, &(i64, i64))| {
+    let row = |(copied, (there, all)): (&ReplicaCopy, &(i64, i64))| {
         let (broker, (topic, partition), within) = copied;
         let grown = before.get(copied).map_or(0, |(earlier, _)| there - earlier);
         let left_over = (all - there).max(0);
         let rest = (grown > 0).then(|| {
             let rounds = left_over as f64 / grown as f64;
-            span((rounds * MEASURED.as_millis() as f64) as i64)
+            span((rounds * MEASURE_INTERVAL.as_millis() as f64) as i64)
         });
         vec![
             html! { (topic) "-" (partition) },
@@ -124,7 +124,7 @@ fn copies(before: &Progress, after: &Progress) -> Markup {
     table(&columns, after.iter().map(row))
 }
 
-fn rows(visit: &Visit, moves: &Reassignments) -> Markup {
+fn rows(visit: &PageContext, moves: &Reassignments) -> Markup {
     let brokers = |all: &[i32]| {
         all.iter()
             .map(i32::to_string)
@@ -142,7 +142,7 @@ fn rows(visit: &Visit, moves: &Reassignments) -> Markup {
             form(
                 visit,
                 PAGE.path,
-                Button::Destroys("Cancel"),
+                Button::Destructive("Cancel"),
                 fields,
                 html! {},
             ),
@@ -158,7 +158,7 @@ fn rows(visit: &Visit, moves: &Reassignments) -> Markup {
     table(&columns, moves.iter().map(row))
 }
 
-async fn cancel(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn cancel(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let (topic, partition) = (
         visit.field("topic").to_owned(),
         visit.field("partition").to_owned(),

@@ -12,11 +12,11 @@ use milena_web::path;
 
 use super::topics::shown_rate;
 use super::{brokers, topic_groups};
-use crate::queries::{self, Partition, Size, Time};
+use crate::queries::{self, Partition, Size, OffsetSpec};
 use crate::load::{Load, STEP_SECONDS};
 use crate::parts::{self, Button, bytes, count, field, form, hidden, left, right, table, tiles};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit, new_client};
+use crate::visit::{Page, PageResponse, PageContext, new_client};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}",
@@ -48,7 +48,7 @@ struct Details {
     rates: BTreeMap<Partition, f64>,
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let name = visit.names[0].clone();
     if visit.form.is_some() {
         return grow(&mut visit, &name).await;
@@ -78,7 +78,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         "--alter --topic {topic} --partitions {partitions}",
         &[("topic", &name), ("partitions", &all)],
     );
-    Shown::page(
+    PageResponse::page(
         name.clone(),
         html! {
             (tabs(&name, ""))
@@ -92,7 +92,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
             (partitions(&topic, &details))
             h2 { "Add partitions" }
             p.soft { "Partitions cannot be removed. Adding some changes which partition each key maps to." }
-            (form(&visit, &path(&["topics", &name]), Button::Does("Add"), fields, line))
+            (form(&visit, &path(&["topics", &name]), Button::Normal("Add"), fields, line))
         },
     )
 }
@@ -112,10 +112,10 @@ async fn look_up(client: &mut Client, topic: &MetadataResponseTopic) -> Details 
     let indexes = topic.partitions.iter().map(|it| it.partition_index);
     let all: Vec<Partition> = indexes.map(|index| (name.clone(), index)).collect();
     // Values that the user may not read are left blank.
-    details.begins = queries::offsets(client, &all, Time::Beginning)
+    details.begins = queries::offsets(client, &all, OffsetSpec::Beginning)
         .await
         .unwrap_or_default();
-    details.end_offsets = queries::offsets(client, &all, Time::End)
+    details.end_offsets = queries::offsets(client, &all, OffsetSpec::End)
         .await
         .unwrap_or_default();
     details.rates = queries::rates(client, all).await;
@@ -189,7 +189,7 @@ fn replica_state(replica: i32, partition: &MetadataResponsePartition) -> Markup 
     html! { @if in_sync { (replica) } @else { span.bad { (replica) " (not in sync)" } } }
 }
 
-async fn grow(visit: &mut Visit, name: &str) -> Result<Shown, PageError> {
+async fn grow(visit: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
     let requested = visit.field("partitions");
     let count: i32 = requested
         .parse()

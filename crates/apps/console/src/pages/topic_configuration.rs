@@ -11,9 +11,9 @@ use milena_web::{Pairs, path};
 use super::topic::tabs;
 use crate::parts::{Button, field, form, hidden, left, table};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
-const HERE: &str = "configuration";
+const TAB: &str = "configuration";
 pub const PAGE: Page = Page {
     path: "/topics/{}/configuration",
     name: None,
@@ -26,11 +26,11 @@ const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 /// `ConfigSource.DYNAMIC_TOPIC_CONFIG`.
-const OWN: i8 = 1;
+const TOPIC_OVERRIDE: i8 = 1;
 /// `ConfigSource.DEFAULT_CONFIG`.
 pub const DEFAULT: i8 = 5;
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let topic = visit.names[0].clone();
     if visit.form.is_some() {
         return alter(&mut visit, &topic).await;
@@ -38,10 +38,10 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let configs = describe(&mut visit.client, &topic).await?;
     let chosen = visit.query.get("key");
     let chosen = chosen.and_then(|key| configs.iter().find(|config| *config.name == *key));
-    Shown::page(
+    PageResponse::page(
         topic.clone(),
         html! {
-            (tabs(&topic, HERE))
+            (tabs(&topic, TAB))
             @if let Some(config) = chosen { (change(&visit, &topic, config)) }
             (keys(&topic, &configs))
         },
@@ -71,13 +71,13 @@ async fn describe(
     }
     // Topic overrides come first.
     configs
-        .sort_by(|a, b| (a.config_source != OWN, &a.name).cmp(&(b.config_source != OWN, &b.name)));
+        .sort_by(|a, b| (a.config_source != TOPIC_OVERRIDE, &a.name).cmp(&(b.config_source != TOPIC_OVERRIDE, &b.name)));
     Ok(configs)
 }
 
 pub fn source(config_source: i8) -> &'static str {
     match config_source {
-        OWN => "this topic",
+        TOPIC_OVERRIDE => "this topic",
         2 => "dynamic broker config",
         3 => "dynamic cluster config",
         4 => "server.properties",
@@ -94,13 +94,13 @@ pub fn value(config: &DescribeConfigsResourceResult) -> &str {
 }
 
 fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
-    let page = path(&["topics", topic, HERE]);
+    let page = path(&["topics", topic, TAB]);
     let row = |config: &DescribeConfigsResourceResult| {
         let key = Pairs(vec![("key".into(), config.name.to_string())]).encode();
         vec![
             html! { a href={ (page) "?" (key) } { (config.name) } },
             html! { code { (value(config)) } },
-            html! { @if config.config_source == OWN { b { (source(OWN)) } } @else { (source(config.config_source)) } },
+            html! { @if config.config_source == TOPIC_OVERRIDE { b { (source(TOPIC_OVERRIDE)) } } @else { (source(config.config_source)) } },
             html! { span.soft { (config.documentation.as_deref().unwrap_or_default()) } },
         ]
     };
@@ -114,8 +114,8 @@ fn keys(topic: &str, configs: &[DescribeConfigsResourceResult]) -> Markup {
 }
 
 /// Forms for one key.
-fn change(visit: &Visit, topic: &str, config: &DescribeConfigsResourceResult) -> Markup {
-    let page = path(&["topics", topic, HERE]);
+fn change(visit: &PageContext, topic: &str, config: &DescribeConfigsResourceResult) -> Markup {
+    let page = path(&["topics", topic, TAB]);
     let names = html! { (hidden("topic", topic)) (hidden("key", &config.name)) };
     let values = [
         ("topic", topic),
@@ -130,15 +130,15 @@ fn change(visit: &Visit, topic: &str, config: &DescribeConfigsResourceResult) ->
         (form(
             visit,
             &page,
-            Button::Does("Set"),
+            Button::Normal("Set"),
             html! { (names) (field("Value", "value", value(config), "")) },
             visit.tools.line("kafka-configs", set, &values),
         ))
-        @if config.config_source == OWN {
+        @if config.config_source == TOPIC_OVERRIDE {
             (form(
                 visit,
                 &page,
-                Button::Does("Reset to default"),
+                Button::Normal("Reset to default"),
                 html! { (names) (hidden("reset", "yes")) },
                 visit.tools.line("kafka-configs", reset, &values),
             ))
@@ -147,7 +147,7 @@ fn change(visit: &Visit, topic: &str, config: &DescribeConfigsResourceResult) ->
     }
 }
 
-async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, PageError> {
+async fn alter(visit: &mut PageContext, topic: &str) -> Result<PageResponse, PageError> {
     let (key, value) = (
         visit.field("key").to_owned(),
         visit.field("value").to_owned(),
@@ -180,5 +180,5 @@ async fn alter(visit: &mut Visit, topic: &str) -> Result<Shown, PageError> {
     } else {
         format!("{key} was set to {value}.")
     };
-    visit.done(done, &path(&["topics", topic, HERE]))
+    visit.done(done, &path(&["topics", topic, TAB]))
 }

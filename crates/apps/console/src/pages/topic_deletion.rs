@@ -11,16 +11,16 @@ use super::topic::tabs;
 use crate::queries;
 use crate::parts::{Button, check_confirmed, confirm, form, many};
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
-const HERE: &str = "deletion";
+const TAB: &str = "deletion";
 pub const PAGE: Page = Page {
     path: "/topics/{}/deletion",
     name: None,
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let name = visit.names[0].clone();
     if visit.form.is_some() {
         return delete(&mut visit, &name).await;
@@ -32,17 +32,17 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         &[("topic", &name)],
     );
     let fields = html! { input type="hidden" name="topic" value=(name); (confirm(&name)) };
-    Shown::page(
+    PageResponse::page(
         name.clone(),
         html! {
-            (tabs(&name, HERE))
+            (tabs(&name, TAB))
             p { "All records in " (many(topic.partitions.len(), "partition")) " will be permanently deleted." }
-            (form(&visit, &path(&["topics", &name, HERE]), Button::Destroys("Delete topic"), fields, line))
+            (form(&visit, &path(&["topics", &name, TAB]), Button::Destructive("Delete topic"), fields, line))
         },
     )
 }
 
-async fn delete(visit: &mut Visit, name: &str) -> Result<Shown, PageError> {
+async fn delete(visit: &mut PageContext, name: &str) -> Result<PageResponse, PageError> {
     check_confirmed(visit, name)?;
     let timeout_ms = visit.client.config().request_timeout.as_millis() as i32;
     let delete = async |client: &mut Client| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use milena_client::groups::{self, Listed};
+use milena_client::groups::{self, GroupListing};
 use milena_client::{Client, Error};
 use milena_web::path;
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ const GROUPS_MAX: usize = 10_000;
 const SINGLE_GROUPS_MAX: usize = 20;
 
 struct Reader {
-    group: Listed,
+    group: GroupListing,
     partitions: usize,
     lag: Lag,
 }
@@ -57,12 +57,12 @@ async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
         unchecked: others.len().saturating_sub(offsets.len()),
         ..Readers::default()
     };
-    let is_starting = |group: &&Listed| {
+    let is_starting = |group: &&GroupListing| {
         group.state != "Empty"
             && group.protocol == "consumer"
             && offsets.get(&group.id).is_some_and(Offsets::is_empty)
     };
-    let single: Vec<Listed> = others
+    let single: Vec<GroupListing> = others
         .iter()
         .filter(is_starting)
         .cloned()
@@ -95,7 +95,7 @@ async fn readers(client: &mut Client, topic: &str) -> Result<Readers, Error> {
 }
 
 /// A share group, or a group whose members have partitions but no committed offsets.
-async fn single_reader(client: &mut Client, group: Listed, topic: &str) -> Result<Reader, Error> {
+async fn single_reader(client: &mut Client, group: GroupListing, topic: &str) -> Result<Reader, Error> {
     let mut lag = Lag::default();
     let partitions = if group.group_type == "Share" {
         let mut backlogs = backlog(client, &group.id).await?;

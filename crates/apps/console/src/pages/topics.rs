@@ -13,7 +13,7 @@ use crate::parts::{
     ROWS_MAX, bytes, choice, count, field, left, many, other_pages, right, search, switch, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/topics",
@@ -39,7 +39,7 @@ struct Topic {
     behind: usize,
 }
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let filter = visit.field("find").to_lowercase();
     let (sort, internal) = (
         visit.field("sort").to_owned(),
@@ -74,7 +74,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         (choice("Sort by", "sort", &SORTS, &sort))
         (switch("Include internal topics", "internal", internal))
     };
-    Shown::page(
+    PageResponse::page(
         "Topics",
         html! {
             div.toolbar {

@@ -10,7 +10,7 @@ use crate::parts::{
     Button, check_confirmed, choice, confirm, field, form, hidden, left, many, table,
 };
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/users",
@@ -25,7 +25,7 @@ const MECHANISMS: [(&str, &str); 2] = [
     ("SCRAM-SHA-256", "SCRAM-SHA-256"),
 ];
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     if visit.form.is_some() {
         return match visit.field("delete") {
             "" => set_password(&mut visit).await,
@@ -35,7 +35,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let mut all = users::credentials(&mut visit.client, &[]).await?;
     all.sort_by(|a, b| a.0.cmp(&b.0));
     let chosen = visit.field("user").to_owned();
-    Shown::page(
+    PageResponse::page(
         "Users",
         html! {
             p {
@@ -73,7 +73,7 @@ fn rows(all: &[Credentials]) -> Markup {
     table(&[left("User"), left("Mechanisms")], all.iter().map(row))
 }
 
-fn password(visit: &Visit, user: &str) -> Markup {
+fn password(visit: &PageContext, user: &str) -> Markup {
     // The command omits the password, which would remain in the shell's history.
     let secret = "[password=PASSWORD]";
     let values = [
@@ -91,26 +91,26 @@ fn password(visit: &Visit, user: &str) -> Markup {
     form(
         visit,
         PAGE.path,
-        Button::Does("Set password"),
+        Button::Normal("Set password"),
         fields,
         visit.tools.line("kafka-configs", rest, &values),
     )
 }
 
-fn deletion(visit: &Visit, user: &str) -> Markup {
+fn deletion(visit: &PageContext, user: &str) -> Markup {
     let rest = "--alter --entity-type users --entity-name {user} --delete-config SCRAM-SHA-256,SCRAM-SHA-512";
     let fields = html! { (hidden("user", user)) (hidden("delete", "yes")) (confirm(user)) };
     let line = visit.tools.line("kafka-configs", rest, &[("user", user)]);
     form(
         visit,
         PAGE.path,
-        Button::Destroys("Delete user"),
+        Button::Destructive("Delete user"),
         fields,
         line,
     )
 }
 
-async fn set_password(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn set_password(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let user = visit.field("user").to_owned();
     // Leading and trailing spaces are part of a password.
     let form = visit.form.as_ref();
@@ -129,7 +129,7 @@ async fn set_password(visit: &mut Visit) -> Result<Shown, PageError> {
     visit.done_with_warning(&notice, scram_name_warning(&user), PAGE.path)
 }
 
-async fn delete(visit: &mut Visit) -> Result<Shown, PageError> {
+async fn delete(visit: &mut PageContext) -> Result<PageResponse, PageError> {
     let user = visit.field("user").to_owned();
     check_confirmed(visit, &user)?;
     let found = users::credentials(&mut visit.client, std::slice::from_ref(&user)).await?;

@@ -3,23 +3,23 @@
 use maud::{Markup, html};
 
 use crate::page_error::PageError;
-use crate::visit::Visit;
+use crate::visit::PageContext;
 
 const CONFIRM: &str = "confirm";
 
 /// The label of a form's button.
 pub enum Button {
-    Does(&'static str),
+    Normal(&'static str),
     /// An irreversible action, shown in red.
-    Destroys(&'static str),
+    Destructive(&'static str),
 }
 
 /// A form that changes something. The page at `path` receives it as `visit.form`. `line` is the
 /// equivalent command.
-pub fn form(visit: &Visit, path: &str, button: Button, fields: Markup, line: Markup) -> Markup {
+pub fn form(visit: &PageContext, path: &str, button: Button, fields: Markup, line: Markup) -> Markup {
     let (class, label) = match button {
-        Button::Does(label) => (None, label),
-        Button::Destroys(label) => (Some("destroys"), label),
+        Button::Normal(label) => (None, label),
+        Button::Destructive(label) => (Some("destroys"), label),
     };
     html! {
         form method="post" action=(path) class=[class] {
@@ -79,7 +79,7 @@ pub fn confirm(name: &str) -> Markup {
 }
 
 /// Fails unless the user typed the name.
-pub fn check_confirmed(visit: &Visit, name: &str) -> Result<(), PageError> {
+pub fn check_confirmed(visit: &PageContext, name: &str) -> Result<(), PageError> {
     if visit.field(CONFIRM) == name.trim() {
         Ok(())
     } else {

@@ -7,14 +7,14 @@ use crate::site::navigation;
 use crate::page_error::PageError;
 use crate::visit::Page;
 
-pub struct Frame<'a> {
+pub struct Layout<'a> {
     pub session: Option<&'a Session>,
     pub page: Option<&'a Page>,
     pub title: &'a str,
     pub notice: Option<&'a str>,
 }
 
-impl Frame<'_> {
+impl Layout<'_> {
     pub fn around(&self, body: &Markup) -> Markup {
         html! {
             (DOCTYPE)

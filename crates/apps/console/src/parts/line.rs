@@ -6,19 +6,19 @@ use maud::{Markup, html};
 
 /// Writes command lines of Kafka's tools for this cluster.
 #[derive(Clone, Debug)]
-pub struct Tools {
+pub struct CommandLines {
     /// The options of every line: the cluster's address, and a client properties file if a login is required.
     connection: String,
 }
 
-impl Tools {
-    pub fn new(address: &str, logs_in: bool) -> Tools {
+impl CommandLines {
+    pub fn new(address: &str, logs_in: bool) -> CommandLines {
         let login = if logs_in {
             " --command-config client.properties"
         } else {
             ""
         };
-        Tools {
+        CommandLines {
             connection: format!("--bootstrap-server {address}{login}"),
         }
     }
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn lines_can_be_pasted() {
-        let tools = Tools::new("h:9092", false);
+        let tools = CommandLines::new("h:9092", false);
         let text = |rest, values: &[(&str, &str)]| {
             let line = tools.text("kafka-topics", rest, values);
             line.strip_prefix("kafka-topics.sh --bootstrap-server h:9092 ")
@@ -146,7 +146,7 @@ mod tests {
             (text(either, &[]), text(either, &[("key", "b")])),
             ("a none".into(), "a -k b:".into())
         );
-        let with_login = Tools::new("h:9092", true).text("kafka-topics", "--list", &[]);
+        let with_login = CommandLines::new("h:9092", true).text("kafka-topics", "--list", &[]);
         assert_eq!(
             with_login,
             "kafka-topics.sh --bootstrap-server h:9092 --command-config client.properties --list"

@@ -16,8 +16,8 @@ pub use form::{
     Button, check_confirmed, choice, confirm, field, form, hidden, long_field, search,
     second_button, switch,
 };
-pub use frame::{Frame, error_banner};
-pub use line::{Tools, quoted};
+pub use frame::{Layout, error_banner};
+pub use line::{CommandLines, quoted};
 pub use table::{ROWS_MAX, left, other_pages, right, table};
 pub use tabs::tabs;
 pub use tiles::tiles;

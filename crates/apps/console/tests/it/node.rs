@@ -9,7 +9,7 @@ use milena_auth::LocalBroker;
 use milena_base::{Prng, Timestamp, Uuid};
 use milena_broker::Loggers;
 use milena_config::{NodeConfig, Properties};
-use milena_console::{Console, Own, SchemaSource};
+use milena_console::{Console, NodeListener, SchemaSource};
 use milena_disk::{Disk, OsDisk};
 use milena_node::Ready;
 use milena_node_dirs::format::{FormatRequest, InitialControllers, format};
@@ -28,7 +28,7 @@ console.listener=127.0.0.1:0
 
 pub struct Node {
     properties: Properties,
-    own: Vec<Own>,
+    own: Vec<NodeListener>,
     broker: Arc<dyn LocalBroker>,
     console: Option<Console>,
     stop: Option<oneshot::Sender<()>>,
@@ -124,10 +124,10 @@ fn config(properties: &Properties) -> NodeConfig {
         .0
 }
 
-fn own(ready: &Ready) -> Vec<Own> {
+fn own(ready: &Ready) -> Vec<NodeListener> {
     let listeners = ready.addresses.iter().zip(&ready.bound);
     listeners
-        .map(|(advertised, (name, host, port))| Own::new(name, advertised, (host, *port)))
+        .map(|(advertised, (name, host, port))| NodeListener::new(name, advertised, (host, *port)))
         .collect()
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::api::Api;
 use super::record::{self, Record};
-use super::scale_down::{self, Leaving};
+use super::scale_down::{self, LeavingNodes};
 use super::workloads::{Pod, StatefulSet, Workloads};
 use super::{
     FIRST_CONTROLLER_ID, Release, Restarts, check_format, config_check, min_isr, parse_ids,
@@ -67,7 +67,7 @@ fn leaving(
     nodes: &BTreeSet<i32>,
     voters: &BTreeSet<i32>,
     layout: &str,
-) -> Result<Leaving, String> {
+) -> Result<LeavingNodes, String> {
     let annotation = |key: &str| {
         let value = current.annotation(key);
         value.ok_or_else(|| format!("the StatefulSet has no annotation {key}"))
@@ -76,7 +76,7 @@ fn leaving(
     check_layout(annotation("milena/layout")?, layout)?;
     // The two numbers differ after `kubectl scale`.
     let count = parse_number(annotation("milena/brokers")?)?.max(current.replicas());
-    Ok(Leaving {
+    Ok(LeavingNodes {
         brokers: (0..count).filter(|id| !nodes.contains(id)).collect(),
         voters: &parse_ids(annotation("milena/voters")?)? - voters,
     })
@@ -88,7 +88,7 @@ fn leaving_without_set(
     workloads: &Workloads,
     record: &Record,
     pods: &BTreeMap<i32, Pod>,
-) -> Result<Leaving, String> {
+) -> Result<LeavingNodes, String> {
     let release = workloads.release;
     let mut existing = &workloads.volumes()? - &record.drained()?;
     existing.extend(pods.keys());
@@ -103,7 +103,7 @@ fn leaving_without_set(
         }
     }
     let brokers = existing.range(release.brokers()?..FIRST_CONTROLLER_ID);
-    let leaving = Leaving {
+    let leaving = LeavingNodes {
         brokers: brokers.copied().collect(),
         voters: &voters - &release.voters,
     };
@@ -112,7 +112,7 @@ fn leaving_without_set(
             "{} still has data or a vote; install with the previous replicas and controllers, and then scale down",
             release.pod(*id)
         )),
-        _ if pods.is_empty() => Ok(Leaving::default()),
+        _ if pods.is_empty() => Ok(LeavingNodes::default()),
         _ => Ok(leaving),
     }
 }

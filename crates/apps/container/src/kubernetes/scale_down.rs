@@ -20,13 +20,13 @@ const ROUNDS_MAX: usize = 30;
 
 /// The node ids that lose a role in an upgrade.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Leaving {
+pub struct LeavingNodes {
     pub brokers: BTreeSet<i32>,
     pub voters: BTreeSet<i32>,
 }
 
-pub fn run(release: &Release, record: &Record, leaving: &Leaving) -> Result<(), String> {
-    if *leaving == Leaving::default() {
+pub fn run(release: &Release, record: &Record, leaving: &LeavingNodes) -> Result<(), String> {
+    if *leaving == LeavingNodes::default() {
         log("This upgrade removes no node.");
         return Ok(());
     }

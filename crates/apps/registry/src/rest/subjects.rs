@@ -6,7 +6,7 @@ use milena_schemas::json::Json;
 
 use super::call::Call;
 use super::message::{Operation, Outcome};
-use crate::rules::{Error, Filter, Result, Version, Which};
+use crate::rules::{Error, Filter, Result, Version, VersionSelector};
 
 fn authorized(call: &Call, operation: Operation, name: &str) -> Result<String> {
     let subject = call.subject(name);
@@ -31,7 +31,7 @@ fn search<'a>(
 }
 
 fn find<'a>(call: &Call<'a>, [name, which]: [&str; 2], filter: Filter) -> Result<&'a Version> {
-    let which = Which::parse(which)?;
+    let which = VersionSelector::parse(which)?;
     search(call, name, |subject| {
         call.state.version(subject, which, filter)
     })
@@ -135,7 +135,7 @@ pub fn check(call: &Call, [name, which]: [&str; 2]) -> Result<Outcome> {
     let subject = authorized(call, Operation::Describe, name)?;
     let against = Some(which)
         .filter(|it| !it.is_empty())
-        .map(Which::parse)
+        .map(VersionSelector::parse)
         .transpose()?;
     let is_verbose = call.flag("verbose");
     let messages = match call
@@ -167,6 +167,6 @@ pub fn delete_version(call: &Call, [name, which]: [&str; 2]) -> Result<Outcome> 
     let subject = authorized(call, Operation::Alter, name)?;
     let decision =
         call.state
-            .delete_version(&subject, Which::parse(which)?, call.flag("permanent"))?;
+            .delete_version(&subject, VersionSelector::parse(which)?, call.flag("permanent"))?;
     Ok(Outcome::after(decision.records, decision.result))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::error::{Error, Result};
-use super::query::{Filter, Which};
+use super::query::{Filter, VersionSelector};
 use super::record::{Decision, Key, Record};
 use super::state::{State, Version};
 use super::subject::{self, DEFAULT_CONTEXT};
@@ -18,7 +18,7 @@ impl State {
     pub fn delete_version(
         &self,
         subject: &str,
-        which: Which,
+        which: VersionSelector,
         permanent: bool,
     ) -> Result<Decision<i32>> {
         let version = self.version(subject, which, Filter::All)?;

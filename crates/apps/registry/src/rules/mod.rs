@@ -23,7 +23,7 @@ mod values;
 
 pub use definition::{Definition, Guid, Reference};
 pub use error::{Error, Result};
-pub use query::{Filter, Which};
+pub use query::{Filter, VersionSelector};
 pub use record::{Decision, Record, Skipped};
 pub use register::Proposal;
 pub use state::{Options, State, Stored, Version};

@@ -24,25 +24,25 @@ impl Filter {
 
 /// A version in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Which {
+pub enum VersionSelector {
     Latest,
     Number(i32),
 }
 
-impl Which {
-    pub fn parse(text: &str) -> Result<Which> {
+impl VersionSelector {
+    pub fn parse(text: &str) -> Result<VersionSelector> {
         match text.trim().parse() {
-            Ok(-1) => Ok(Which::Latest),
-            Ok(number @ 1..) => Ok(Which::Number(number)),
-            _ if text.trim().eq_ignore_ascii_case("latest") => Ok(Which::Latest),
+            Ok(-1) => Ok(VersionSelector::Latest),
+            Ok(number @ 1..) => Ok(VersionSelector::Number(number)),
+            _ if text.trim().eq_ignore_ascii_case("latest") => Ok(VersionSelector::Latest),
             _ => Err(Error::InvalidVersion(text.into())),
         }
     }
 
     pub fn number(self) -> i32 {
         match self {
-            Which::Latest => -1,
-            Which::Number(number) => number,
+            VersionSelector::Latest => -1,
+            VersionSelector::Number(number) => number,
         }
     }
 }
@@ -106,10 +106,10 @@ impl State {
     }
 
     /// With [`Filter::All`], the latest version is a deleted one only if there is no other.
-    pub fn version(&self, subject: &str, which: Which, filter: Filter) -> Result<&Version> {
+    pub fn version(&self, subject: &str, which: VersionSelector, filter: Filter) -> Result<&Version> {
         let found = match which {
-            Which::Number(number) => self.version_at(subject, number),
-            Which::Latest => self
+            VersionSelector::Number(number) => self.version_at(subject, number),
+            VersionSelector::Latest => self
                 .versions(subject, Filter::Live)
                 .next_back()
                 .or_else(|| self.versions(subject, filter).next_back()),

@@ -6,7 +6,7 @@ use milena_schemas::{Dependency, Limit, Schema};
 
 use super::definition::Reference;
 use super::error::{Error, Result};
-use super::query::{Filter, Which};
+use super::query::{Filter, VersionSelector};
 use super::state::{State, Version};
 use super::subject;
 
@@ -61,9 +61,9 @@ impl State {
             subject, version, ..
         } = reference;
         let which = if *version == -1 {
-            Which::Latest
+            VersionSelector::Latest
         } else {
-            Which::Number(*version)
+            VersionSelector::Number(*version)
         };
         let found = self.version(&subject::within(context, subject), which, filter);
         found.map_err(|_| {

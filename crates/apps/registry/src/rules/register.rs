@@ -6,7 +6,7 @@ use milena_schemas::{Budget, Format, Incompatibility, Schema};
 use super::contract::{self, VERSION_PROPERTY};
 use super::definition::{Definition, integer};
 use super::error::{Error, Result};
-use super::query::{Filter, Which};
+use super::query::{Filter, VersionSelector};
 use super::record::{Decision, Key, Record, context_members};
 use super::references::dependencies;
 use super::reserved;
@@ -35,7 +35,7 @@ pub struct Proposal {
     /// Required in the mode `IMPORT`, and not permitted in any other.
     pub id: Option<i32>,
     /// Outside an import, a number must be the next version, and `Latest` matches only the latest existing version.
-    pub version: Option<Which>,
+    pub version: Option<VersionSelector>,
     /// Normalizes the schema even if the configuration does not.
     pub normalize: bool,
     /// Registers the schema without checking its compatibility.
@@ -60,7 +60,7 @@ impl Proposal {
             definition,
             id: integer(json, "id")?.filter(|id| *id >= 0),
             version: version
-                .map(|number| Which::parse(&number.to_string()))
+                .map(|number| VersionSelector::parse(&number.to_string()))
                 .transpose()?,
             normalize,
             force: false,
@@ -195,12 +195,12 @@ impl State {
         &self,
         subject: &str,
         proposal: &Proposal,
-        against: Option<Which>,
+        against: Option<VersionSelector>,
     ) -> Result<Vec<String>> {
         let live = self.versions(subject, Filter::Live).rev();
         let earlier: Vec<&Version> = match against {
             None => live.collect(),
-            Some(Which::Latest) => live.take(1).collect(),
+            Some(VersionSelector::Latest) => live.take(1).collect(),
             Some(which) => vec![
                 self.version(subject, which, Filter::Live)
                     .map_err(|_| Error::VersionNotFound(which.number()))?,
@@ -423,8 +423,8 @@ impl State {
                 .filter(|it| proposal.id.is_none_or(|id| id == it.schema.id));
             with_id.filter(|it| match proposal.version {
                 None => true,
-                Some(Which::Latest) => it.number == latest.number,
-                Some(Which::Number(number)) => it.number == number,
+                Some(VersionSelector::Latest) => it.number == latest.number,
+                Some(VersionSelector::Number(number)) => it.number == number,
             })
         };
         let settings = [
@@ -449,7 +449,7 @@ impl State {
     fn version_number(
         &self,
         subject: &str,
-        requested: Option<Which>,
+        requested: Option<VersionSelector>,
         is_import: bool,
     ) -> Result<i32> {
         let last = self
@@ -457,8 +457,8 @@ impl State {
             .next_back()
             .map_or(0, |it| it.number);
         match (requested, last.checked_add(1)) {
-            (Some(Which::Number(number)), next) if is_import || Some(number) == next => Ok(number),
-            (Some(Which::Number(_)), _) => Err(Error::InvalidSchema(
+            (Some(VersionSelector::Number(number)), next) if is_import || Some(number) == next => Ok(number),
+            (Some(VersionSelector::Number(_)), _) => Err(Error::InvalidSchema(
                 "Version is not one more than previous version".into(),
             )),
             (_, next) => next.ok_or_else(|| {

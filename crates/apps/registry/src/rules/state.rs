@@ -65,13 +65,13 @@ pub struct Version {
 }
 
 /// A subject and a version number.
-pub(super) type Place = (Arc<str>, i32);
+pub(super) type VersionKey = (Arc<str>, i32);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Context {
     /// The highest id that was ever used.
     pub max_id: i32,
-    pub users: OrdSet<(i32, Place)>,
+    pub users: OrdSet<(i32, VersionKey)>,
     pub ids: OrdSet<(Guid, i32)>,
     /// Whether the context has a `CONTEXT` record.
     pub is_declared: bool,
@@ -84,7 +84,7 @@ pub struct State {
     pub(super) subjects: OrdMap<Arc<str>, BTreeMap<i32, Version>>,
     pub(super) contexts: BTreeMap<String, Context>,
     /// For each referenced version, the versions that refer to it.
-    pub(super) referrers: OrdMap<Place, BTreeSet<Place>>,
+    pub(super) referrers: OrdMap<VersionKey, BTreeSet<VersionKey>>,
     pub(super) configs: OrdMap<String, Config>,
     pub(super) modes: OrdMap<String, Mode>,
     /// No context assigns an id up to this one. See [`State::skip_ids`].
@@ -359,7 +359,7 @@ impl Version {
         subject::context(&self.subject)
     }
 
-    pub(super) fn place(&self) -> Place {
+    pub(super) fn place(&self) -> VersionKey {
         (self.subject.clone(), self.number)
     }
 
@@ -367,7 +367,7 @@ impl Version {
         Key::Schema(self.subject.to_string(), self.number)
     }
 
-    fn targets(&self) -> impl Iterator<Item = Place> {
+    fn targets(&self) -> impl Iterator<Item = VersionKey> {
         let references = self.schema.definition.references.iter();
         references.map(|it| {
             (

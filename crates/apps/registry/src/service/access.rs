@@ -29,7 +29,7 @@ const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The name under which the cluster's permissions are kept. No topic has it.
 const CLUSTER: &str = "";
 
-pub type LoggingIn<'a> =
+pub type LoginFuture<'a> =
     Pin<Box<dyn Future<Output = std::result::Result<ClientConfig, KafkaError>> + 'a>>;
 
 /// Connects the registry's clients to the cluster.
@@ -41,7 +41,7 @@ pub trait Users: Send + Sync {
     fn has_acls(&self) -> bool;
 
     /// Verifies the user name and password of a client at `address`, and returns how that client connects.
-    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoggingIn<'a>;
+    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, address: IpAddr) -> LoginFuture<'a>;
 }
 
 /// The hash of an `Authorization` header, and the client's address.

@@ -24,7 +24,7 @@ use milena_web::{Address, Options, Server};
 use tokio::sync::{Mutex, Semaphore};
 
 use access::Logins;
-pub use access::{LoggingIn, Users};
+pub use access::{LoginFuture, Users};
 pub use local::{Local, LocalUser};
 pub use settings::{ClusterUsers, Settings};
 use snapshot::Writer;

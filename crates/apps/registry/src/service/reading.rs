@@ -15,11 +15,11 @@ use crate::rest::{Outcome, Request, Response, handle};
 use crate::rules::{Error, Result, State};
 
 /// The limit on a whole request. It is below the 30 seconds after which most clients give up.
-const REQUEST_LIMIT: Duration = Duration::from_secs(25);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 pub async fn within_limit<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    timeout(REQUEST_LIMIT, work).await.unwrap_or_else(|_| {
-        let seconds = REQUEST_LIMIT.as_secs();
+    timeout(REQUEST_TIMEOUT, work).await.unwrap_or_else(|_| {
+        let seconds = REQUEST_TIMEOUT.as_secs();
         Err(Error::StoreTimeout(format!(
             "the request took more than {seconds} seconds"
         )))

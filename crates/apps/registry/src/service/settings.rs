@@ -10,7 +10,7 @@ use milena_http_client::Tls;
 use milena_tls::ServerTls;
 use milena_web::{Address, CurrentTls};
 
-use super::access::{LoggingIn, Users};
+use super::access::{LoginFuture, Users};
 use super::topic;
 use crate::rules::Level;
 
@@ -158,7 +158,7 @@ impl Users for ClusterUsers {
         true
     }
 
-    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, _: IpAddr) -> LoggingIn<'a> {
+    fn log_in<'a>(&'a self, login: Option<(&'a str, &'a str)>, _: IpAddr) -> LoginFuture<'a> {
         Box::pin(async move {
             let mut properties = self.properties.clone();
             if let (Some(module), Some((user, password))) = (self.module, login) {

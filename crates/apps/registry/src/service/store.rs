@@ -17,7 +17,7 @@ use crate::rules::{Error, Options, Record, Result};
 
 pub const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a request waits for a cluster that is unavailable.
-const RETRY_LIMIT: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the result of the check for other registries is reused.
 const CHECK_LIFETIME: Duration = Duration::from_secs(1);
 /// After this time, a request that waits for replay asks for the end again, in case the topic was replaced.
@@ -28,7 +28,7 @@ type Reply<T> = oneshot::Sender<std::result::Result<T, KafkaError>>;
 
 /// The end of the topic.
 #[derive(Clone)]
-struct End {
+struct TopicEnd {
     /// The topic's id and next offset, if it exists.
     position: Option<(Uuid, i64)>,
     cluster_id: String,
@@ -43,7 +43,7 @@ enum Command {
 /// The handle of the thread, which ends when the handle is dropped.
 pub struct Store {
     snapshots: watch::Receiver<Arc<Snapshot>>,
-    end_requests: mpsc::Sender<Reply<End>>,
+    end_requests: mpsc::Sender<Reply<TopicEnd>>,
     commands: mpsc::Sender<Command>,
 }
 
@@ -80,7 +80,7 @@ impl Store {
     pub async fn catch_up(&self) -> Result<Arc<Snapshot>> {
         loop {
             let was_found = self.current().topic.is_some();
-            let end: End = retry(async || call(&self.end_requests, |reply| reply).await).await?;
+            let end: TopicEnd = retry(async || call(&self.end_requests, |reply| reply).await).await?;
             let Some((id, offset)) = end.position else {
                 if was_found {
                     let reason = "its topic was deleted; restore it, or restart the registry to begin without schemas";
@@ -148,7 +148,7 @@ async fn call<M, T>(
 }
 
 async fn retry<T>(attempt: impl AsyncFn() -> std::result::Result<T, KafkaError>) -> Result<T> {
-    let deadline = Instant::now() + RETRY_LIMIT;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match attempt().await {
             Err(error) if error.is_retriable() && Instant::now() < deadline => {
@@ -240,7 +240,7 @@ async fn read_more(
 }
 
 /// Answers all waiting requests with one ListOffsets request, which is sent after the last of them has arrived.
-async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<End>>, exists: &Notify) {
+async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<TopicEnd>>, exists: &Notify) {
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, QUEUE_LENGTH).await > 0 {
         let position = async {
@@ -256,7 +256,7 @@ async fn serve_end_requests(mut topic: Topic, mut queue: mpsc::Receiver<Reply<En
             topic.forget();
         }
         let cluster_id = topic.cluster_id.clone();
-        let end = position.map(|position| End {
+        let end = position.map(|position| TopicEnd {
             position,
             cluster_id,
         });

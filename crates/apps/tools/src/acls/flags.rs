@@ -56,7 +56,7 @@ const PRINCIPAL_AND_HOST_FLAGS: [&str; 4] = [
     "deny-host",
     "deny-principal",
 ];
-const NOT_OF_A_ROLE: [&str; 3] = ["operation", "deny-principal", "deny-host"];
+const ROLE_CONFLICTS: [&str; 3] = ["operation", "deny-principal", "deny-host"];
 
 /// Kafka's checks, in the same order.
 pub fn check(options: &Options) -> Result<(), Stop> {
@@ -80,7 +80,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     not_listed.extend(PRINCIPAL_AND_HOST_FLAGS);
     options.exclude("list", &not_listed).map_err(Stop::Usage)?;
     for role in ["producer", "consumer"] {
-        options.exclude(role, &NOT_OF_A_ROLE).map_err(Stop::Usage)?;
+        options.exclude(role, &ROLE_CONFLICTS).map_err(Stop::Usage)?;
     }
     let has = |flag| options.has(flag);
     usage(

@@ -16,7 +16,7 @@ use crate::progress;
 use crate::output::{Stop, err, out};
 
 const FAILED: i32 = 1;
-const WRONG_USAGE: i32 = 2;
+const USAGE_ERROR: i32 = 2;
 /// Without a terminal, progress is printed as one line per interval.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -123,7 +123,7 @@ fn main(spec: &Spec, args: &[String]) -> i32 {
         Err(Stop::Status(status)) => return status,
         Err(Stop::Usage(message) | Stop::Message(message)) => {
             err(format_args!("{message}\n"));
-            return WRONG_USAGE;
+            return USAGE_ERROR;
         }
     };
     let result = if command.action == Action::Execute {

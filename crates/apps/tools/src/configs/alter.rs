@@ -26,7 +26,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     if entities.types.len() != entities.names.len() {
         let text = "An entity name must be specified for every entity type";
-        return Err(Failure::Wrong(text.into()));
+        return Err(Failure::Usage(text.into()));
     }
     let (kind, name) = (&entities.types[0], &entities.names[0]);
     let added = pairs::added(options)?;

@@ -18,7 +18,7 @@ pub const TYPES: [&str; 8] = [
 ];
 
 /// Flags for an entity of one type, in Kafka's order.
-const NAMED: [(&str, &str); 8] = [
+const ENTITY_FLAGS: [(&str, &str); 8] = [
     ("topic", "topics"),
     ("client", "clients"),
     ("user", "users"),
@@ -29,7 +29,7 @@ const NAMED: [(&str, &str); 8] = [
     ("group", "groups"),
 ];
 
-const DEFAULTS: [(&str, &str); 4] = [
+const DEFAULT_FLAGS: [(&str, &str); 4] = [
     ("client-defaults", "clients"),
     ("user-defaults", "users"),
     ("broker-defaults", "brokers"),
@@ -128,9 +128,9 @@ impl Entities {
     pub fn of(options: &Options) -> Result<Entities, String> {
         let owned = |texts: Vec<&str>| texts.into_iter().map(str::to_owned).collect::<Vec<_>>();
         let mut types = owned(options.values("entity-type"));
-        let given = NAMED
+        let given = ENTITY_FLAGS
             .iter()
-            .chain(&DEFAULTS)
+            .chain(&DEFAULT_FLAGS)
             .filter(|(flag, _)| options.has(flag));
         types.extend(given.map(|(_, kind)| kind.to_string()));
         let mut by_name = options.values("entity-name").into_iter();
@@ -142,10 +142,10 @@ impl Entities {
                 _ => {}
             }
         }
-        for (flag, _) in NAMED.iter().filter(|(flag, _)| options.has(flag)) {
+        for (flag, _) in ENTITY_FLAGS.iter().filter(|(flag, _)| options.has(flag)) {
             names.push(options.value(flag)?.unwrap_or_default().to_owned());
         }
-        let defaults = DEFAULTS.iter().filter(|(flag, _)| options.has(flag));
+        let defaults = DEFAULT_FLAGS.iter().filter(|(flag, _)| options.has(flag));
         names.extend(defaults.map(|_| String::new()));
         Ok(Entities { types, names })
     }
@@ -220,9 +220,9 @@ fn check_types(options: &Options, entities: &Entities) -> Result<(), String> {
 
 fn check_names(options: &Options, entities: &Entities) -> Result<(), String> {
     let general = options.count_of(&["entity-name", "entity-type", "entity-default"]) > 0;
-    let special = NAMED
+    let special = ENTITY_FLAGS
         .iter()
-        .chain(&DEFAULTS)
+        .chain(&DEFAULT_FLAGS)
         .any(|(flag, _)| options.has(flag));
     if general && special {
         let text = "--entity-{type,name,default} should not be used in conjunction with specific entity flags";

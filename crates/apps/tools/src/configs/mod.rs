@@ -25,21 +25,21 @@ pub fn main(args: Vec<String>) -> i32 {
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The command line is wrong. The message does not repeat the arguments.
-    Wrong(String),
+    Usage(String),
     /// The cluster is unreachable or returned an error.
     Failed(Error),
 }
 
 impl From<String> for Failure {
     fn from(text: String) -> Failure {
-        Failure::Wrong(text)
+        Failure::Usage(text)
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         match error {
-            Error::Config(text) => Failure::Wrong(text),
+            Error::Config(text) => Failure::Usage(text),
             error => Failure::Failed(error),
         }
     }
@@ -62,7 +62,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let client = connect::admin(&properties).map_err(|error| error.to_string())?;
     match crate::progress::run(execute(client, &options, &entities)) {
         Ok(()) => Ok(0),
-        Err(Failure::Wrong(text)) => Err(Stop::Message(text)),
+        Err(Failure::Usage(text)) => Err(Stop::Message(text)),
         Err(Failure::Failed(error)) => Err(Stop::Message(format!(
             "Error while executing config command with args '{}'\njava.util.concurrent.ExecutionException: {}",
             shown(args),

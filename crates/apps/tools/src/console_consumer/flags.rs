@@ -69,14 +69,14 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options
         .require(&["bootstrap-server"])
         .map_err(Stop::Usage)?;
-    for (old, new) in PAIRS {
+    for (old, new) in RENAMED_FLAGS {
         if options.has(old) && options.has(new) {
             return Err(Stop::Usage(format!(
                 "Options --{old} and --{new} cannot be specified together."
             )));
         }
     }
-    for (old, new) in PAIRS {
+    for (old, new) in RENAMED_FLAGS {
         if options.has(old) {
             out(format_args!(
                 "Option --{old} is deprecated and will be removed in a future version. Use --{new} instead.\n"
@@ -86,7 +86,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     Ok(())
 }
 
-const PAIRS: [(&str, &str); 3] = [
+const RENAMED_FLAGS: [(&str, &str); 3] = [
     ("consumer-property", "command-property"),
     ("consumer.config", "command-config"),
     ("property", "formatter-property"),

@@ -48,14 +48,14 @@ pub struct Columns {
     line_separator: Vec<u8>,
     headers_separator: Vec<u8>,
     null_literal: Bytes,
-    key_form: Form,
-    value_form: Form,
-    headers_form: Form,
+    key_form: Deserializer,
+    value_form: Deserializer,
+    headers_form: Deserializer,
 }
 
 /// Kafka's deserializers whose values can be printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum Deserializer {
     Raw,
     Short,
     Int,
@@ -139,7 +139,7 @@ impl Columns {
         };
         let form = |key: &str| {
             let class = properties.get(key);
-            class.map_or(Form::Raw, |class| Form::new(class))
+            class.map_or(Deserializer::Raw, |class| Deserializer::new(class))
         };
         Columns {
             timestamp: flag("print.timestamp", false),
@@ -197,7 +197,7 @@ impl Columns {
         Ok(())
     }
 
-    fn field(&self, bytes: &Option<Bytes>, form: Form) -> Result<Vec<u8>, String> {
+    fn field(&self, bytes: &Option<Bytes>, form: Deserializer) -> Result<Vec<u8>, String> {
         match bytes {
             Some(bytes) => form.text(bytes),
             None => Ok(self.null_literal.to_vec()),
@@ -223,28 +223,28 @@ impl Columns {
     }
 }
 
-impl Form {
+impl Deserializer {
     /// Finds a deserializer by the name of Kafka's class. Without a class the bytes are printed as they are.
-    fn new(class: &str) -> Form {
+    fn new(class: &str) -> Deserializer {
         let name = class
             .strip_prefix("org.apache.kafka.common.serialization.")
             .unwrap_or(class);
         match name {
-            "StringDeserializer" | "ByteArrayDeserializer" | "BytesDeserializer" => Form::Raw,
-            "ShortDeserializer" => Form::Short,
-            "IntegerDeserializer" => Form::Int,
-            "LongDeserializer" => Form::Long,
-            "FloatDeserializer" => Form::Float,
-            "DoubleDeserializer" => Form::Double,
-            "BooleanDeserializer" => Form::Bool,
-            "UUIDDeserializer" => Form::Uuid,
+            "StringDeserializer" | "ByteArrayDeserializer" | "BytesDeserializer" => Deserializer::Raw,
+            "ShortDeserializer" => Deserializer::Short,
+            "IntegerDeserializer" => Deserializer::Int,
+            "LongDeserializer" => Deserializer::Long,
+            "FloatDeserializer" => Deserializer::Float,
+            "DoubleDeserializer" => Deserializer::Double,
+            "BooleanDeserializer" => Deserializer::Bool,
+            "UUIDDeserializer" => Deserializer::Uuid,
             _ => {
                 output::log(
                     "ERROR",
                     format_args!("Unable to instantiate a deserializer from {class}"),
                     "org.apache.kafka.tools.consumer.DefaultMessageFormatter",
                 );
-                Form::Raw
+                Deserializer::Raw
             }
         }
     }
@@ -261,13 +261,13 @@ impl Form {
             <[u8; N]>::try_from(&bytes[..]).map_err(wrong)
         }
         let text = match self {
-            Form::Raw | Form::Uuid => return Ok(bytes.to_vec()),
-            Form::Short => i16::from_be_bytes(fixed(bytes)?).to_string(),
-            Form::Int => i32::from_be_bytes(fixed(bytes)?).to_string(),
-            Form::Long => i64::from_be_bytes(fixed(bytes)?).to_string(),
-            Form::Float => Json::Float(f32::from_be_bytes(fixed(bytes)?).into()).to_string(),
-            Form::Double => Json::Float(f64::from_be_bytes(fixed(bytes)?)).to_string(),
-            Form::Bool => (fixed::<1>(bytes)? != [0]).to_string(),
+            Deserializer::Raw | Deserializer::Uuid => return Ok(bytes.to_vec()),
+            Deserializer::Short => i16::from_be_bytes(fixed(bytes)?).to_string(),
+            Deserializer::Int => i32::from_be_bytes(fixed(bytes)?).to_string(),
+            Deserializer::Long => i64::from_be_bytes(fixed(bytes)?).to_string(),
+            Deserializer::Float => Json::Float(f32::from_be_bytes(fixed(bytes)?).into()).to_string(),
+            Deserializer::Double => Json::Float(f64::from_be_bytes(fixed(bytes)?)).to_string(),
+            Deserializer::Bool => (fixed::<1>(bytes)? != [0]).to_string(),
         };
         Ok(text.into())
     }

@@ -104,8 +104,8 @@ fn subscription(options: &Options) -> Result<Subscription, Stop> {
 }
 
 /// Why reading ended.
-pub(crate) enum Ended {
-    Enough,
+pub(crate) enum StopReason {
+    LimitReached,
     Signal(i32),
     Failed(String),
     /// The formatter can't print a record.
@@ -120,38 +120,38 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
     let mut out = Vec::new();
     let ended = loop {
         if limits.messages.is_some_and(|max| count >= max) {
-            break Ended::Enough;
+            break StopReason::LimitReached;
         }
         if !consumer.has_buffered() && flush(&mut out).is_err() {
-            break Ended::OutputClosed;
+            break StopReason::OutputClosed;
         }
         match one(&mut consumer, &mut printer, limits, &mut events, &mut out).await {
             Ok(()) => count += 1,
             Err(ended) => {
-                count += u64::from(matches!(ended, Ended::Unreadable(_)));
+                count += u64::from(matches!(ended, StopReason::Unreadable(_)));
                 break ended;
             }
         }
         if out.len() >= OUTPUT_BYTES && flush(&mut out).is_err() {
-            break Ended::OutputClosed;
+            break StopReason::OutputClosed;
         }
     };
     let ended = if flush(&mut out).is_err() {
-        Ended::OutputClosed
+        StopReason::OutputClosed
     } else {
         ended
     };
     let mut unreadable = None;
     let status = match ended {
-        Ended::Enough => 0,
-        Ended::Signal(number) => 128 + number,
-        Ended::OutputClosed => {
+        StopReason::LimitReached => 0,
+        StopReason::Signal(number) => 128 + number,
+        StopReason::OutputClosed => {
             output::err(format_args!(
                 "Unable to write to standard out, closing consumer.\n"
             ));
             0
         }
-        Ended::Failed(reason) => {
+        StopReason::Failed(reason) => {
             output::log(
                 "ERROR",
                 "Error processing message, terminating consumer process: ",
@@ -160,7 +160,7 @@ async fn consume(mut consumer: Consumer, mut printer: Printer, limits: &Limits) 
             output::err(format_args!("{reason}\n"));
             0
         }
-        Ended::Unreadable(reason) => {
+        StopReason::Unreadable(reason) => {
             unreadable = Some(reason);
             1
         }
@@ -197,7 +197,7 @@ async fn one(
     limits: &Limits,
     events: &mut Events,
     out: &mut Vec<u8>,
-) -> Result<(), Ended> {
+) -> Result<(), StopReason> {
     let deadline = limits.timeout.map(|timeout| Instant::now() + timeout);
     loop {
         if let Some(ended) = events.pending().await {
@@ -206,7 +206,7 @@ async fn one(
         // Poll briefly, so that a signal is handled promptly.
         let poll_deadline = Instant::now() + Duration::from_millis(100);
         let until = deadline.map_or(poll_deadline, |deadline| deadline.min(poll_deadline));
-        let failed = |error: Error| Ended::Failed(output::with_exception(&error));
+        let failed = |error: Error| StopReason::Failed(output::with_exception(&error));
         if let Some(record) = consumer.next(until).await.map_err(failed)? {
             return match printer.write(record, out).await {
                 Ok(()) => Ok(()),
@@ -216,12 +216,12 @@ async fn one(
                     output::log("ERROR", what, LOGGER);
                     Ok(())
                 }
-                Err(reason) => Err(Ended::Unreadable(reason)),
+                Err(reason) => Err(StopReason::Unreadable(reason)),
             };
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let waited = limits.timeout.unwrap_or_default().as_millis();
-            return Err(Ended::Failed(format!(
+            return Err(StopReason::Failed(format!(
                 "org.apache.kafka.common.errors.TimeoutException: no message was received for {waited} ms"
             )));
         }
@@ -242,7 +242,7 @@ pub(crate) fn flush(out: &mut Vec<u8>) -> std::io::Result<()> {
 /// output (as with `head`).
 pub(crate) struct Events {
     signals: Vec<(i32, Signal)>,
-    reader: output::Reader,
+    reader: output::StdoutWatcher,
 }
 
 impl Events {
@@ -251,22 +251,22 @@ impl Events {
         let listen = |kind: SignalKind| Some((kind.as_raw_value(), signal(kind).ok()?));
         Events {
             signals: kinds.into_iter().filter_map(listen).collect(),
-            reader: output::Reader::new(),
+            reader: output::StdoutWatcher::new(),
         }
     }
 
     /// Returns a pending event without waiting.
-    pub async fn pending(&mut self) -> Option<Ended> {
+    pub async fn pending(&mut self) -> Option<StopReason> {
         let mut closed = pin!(self.reader.closed());
         std::future::poll_fn(|context| {
             let signals = self.signals.iter_mut();
             let come = |(number, signal): &mut (i32, Signal)| {
                 let come = signal.poll_recv(context).is_ready();
-                come.then_some(Ended::Signal(*number))
+                come.then_some(StopReason::Signal(*number))
             };
             let come = signals.filter_map(come).last();
             let mut deaf = || closed.as_mut().poll(context).is_ready();
-            Poll::Ready(come.or_else(|| deaf().then_some(Ended::OutputClosed)))
+            Poll::Ready(come.or_else(|| deaf().then_some(StopReason::OutputClosed)))
         })
         .await
     }

@@ -140,7 +140,7 @@ With headers and keys, a line is h1:v1,h2:v2\\tkey\\tvalue.";
 pub fn check(options: &Options) -> Result<(), Stop> {
     output::help_or_version(options)?;
     options.require(&["topic"]).map_err(Stop::Usage)?;
-    for (new, old) in PAIRS {
+    for (new, old) in RENAMED_FLAGS {
         if options.has(new) && options.has(old) {
             return Err(Stop::Usage(format!(
                 "Options --{new} and --{old} cannot be specified together."
@@ -157,7 +157,7 @@ pub fn check(options: &Options) -> Result<(), Stop> {
     options.require(&["bootstrap-server"]).map_err(Stop::Usage)
 }
 
-const PAIRS: [(&str, &str); 3] = [
+const RENAMED_FLAGS: [(&str, &str); 3] = [
     ("command-config", "producer.config"),
     ("command-property", "producer-property"),
     ("reader-property", "property"),

@@ -204,12 +204,12 @@ fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8]
 
 /// Splits bytes into lines at `\n`, `\r` or both, like Java's `BufferedReader`.
 #[derive(Debug, Default)]
-pub struct LineCutter {
+pub struct LineSplitter {
     pending: Vec<u8>,
     after_return: bool,
 }
 
-impl LineCutter {
+impl LineSplitter {
     /// The lines that end in these bytes.
     pub fn feed(&mut self, bytes: &[u8], mut line: impl FnMut(Vec<u8>)) {
         for &byte in bytes {
@@ -241,7 +241,7 @@ mod tests {
     fn a_record_preserves_the_bytes_of_its_line() {
         let properties = [("parse.key".to_owned(), "true".to_owned())].into();
         let mut reader = LineReader::new("t", &properties).expect("good");
-        let mut cutter = LineCutter::default();
+        let mut cutter = LineSplitter::default();
         let mut records = Vec::new();
         cutter.feed(b"\xff\xfek\t\xef\xbb\xbfv\xe9\n", |line| {
             records.push(reader.read(&line).expect("it has a key"));

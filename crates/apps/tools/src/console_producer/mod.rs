@@ -7,12 +7,12 @@ use std::io::{IsTerminal, Read};
 use std::time::Duration;
 
 use milena_base::ErrorCode;
-use milena_client::producer::{Failed, ProducerConfig, Record, Sizes};
+use milena_client::producer::{FailedRecord, ProducerConfig, Record, Sizes};
 use milena_client::{Client, ClientConfig, Error, Producer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use self::lines::{LineCutter, LineReader};
+use self::lines::{LineSplitter, LineReader};
 use crate::connect;
 use crate::failed_records::FailedRecords;
 use crate::options::Options;
@@ -46,7 +46,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             Some(resolver) => Some(Encoder::load(resolver, &topic, &reader_properties).await?),
             None => None,
         };
-        let sending = Sending {
+        let sending = RecordSender {
             producer: Producer::new(client, producer),
             sync,
             failed: FailedRecords::default(),
@@ -74,7 +74,7 @@ fn kafka_exception(message: String) -> String {
 fn lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(LINES_WAITING_MAX);
     std::thread::spawn(move || {
-        let mut cutter = LineCutter::default();
+        let mut cutter = LineSplitter::default();
         let mut buffer = vec![0; 64 * 1024];
         let mut stdin = std::io::stdin().lock();
         loop {
@@ -98,7 +98,7 @@ fn lines() -> mpsc::Receiver<std::io::Result<Vec<u8>>> {
 }
 
 /// The producer, and the results of its records.
-struct Sending {
+struct RecordSender {
     producer: Producer,
     /// Whether to wait for the response to each record.
     sync: bool,
@@ -109,7 +109,7 @@ struct Sending {
 
 /// Reads lines and sends them as records. At the end, or after an invalid line, it waits for all responses.
 async fn produce(
-    mut sending: Sending,
+    mut sending: RecordSender,
     mut reader: LineReader,
     encoder: Option<Encoder>,
 ) -> Result<i32, Stop> {
@@ -180,7 +180,7 @@ fn stop(error: Error) -> Stop {
     Stop::Message(output::with_exception(&error))
 }
 
-impl Sending {
+impl RecordSender {
     /// The next line. Batches are sent while it waits.
     async fn next_line(
         &mut self,
@@ -214,7 +214,7 @@ impl Sending {
             if self.sync || matches!(error, Error::Config(_)) {
                 return Err(stop(error));
             } else {
-                self.report(Failed {
+                self.report(FailedRecord {
                     topic,
                     sizes,
                     tag: 0,
@@ -239,8 +239,8 @@ impl Sending {
     }
 
     /// Reports a record that was not written.
-    fn report(&mut self, failed: Failed) {
-        let Failed { topic, error, .. } = failed;
+    fn report(&mut self, failed: FailedRecord) {
+        let FailedRecord { topic, error, .. } = failed;
         let reason = output::with_exception(&error);
         if !self.failed.add(&reason) && !self.is_interactive {
             return;

@@ -17,7 +17,7 @@ use crate::output::{self, out};
 enum Scope {
     /// All partitions with committed offsets.
     All,
-    These(BTreeSet<TopicPartition>),
+    Partitions(BTreeSet<TopicPartition>),
     /// The partitions in the CSV file.
     File,
 }
@@ -77,7 +77,7 @@ async fn plan(
     }
     let partitions = match scope {
         Scope::All => committed.keys().cloned().collect(),
-        Scope::These(partitions) => partitions,
+        Scope::Partitions(partitions) => partitions,
         Scope::File => BTreeSet::new(),
     };
     let Some(strategy) = Strategy::of(options, single)? else {
@@ -95,7 +95,7 @@ async fn scope(client: &mut Client, options: &Options) -> Result<Scope, Failure>
     }
     if options.has("topic") {
         let partitions = named(client, &options.values("topic")).await?;
-        return Ok(Scope::These(partitions));
+        return Ok(Scope::Partitions(partitions));
     }
     if options.has("from-file") {
         Ok(Scope::File)

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use milena_client::consumer::TopicPartition;
 use milena_protocol::Str;
 
-use super::collect::{Group, Listed, Member};
+use super::collect::{Group, GroupListing, Member};
 
 /// The output for one group: a notice (on stderr, or as an error on stdout), and a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Table {
 }
 
 /// `--list`: names alone, or with columns.
-pub fn listing(groups: &[Listed], with_type: bool, with_state: bool) -> String {
+pub fn listing(groups: &[GroupListing], with_type: bool, with_state: bool) -> String {
     let mut text = String::new();
     if !with_type && !with_state {
         groups.iter().for_each(|group| {

@@ -16,7 +16,7 @@ use super::checks::{quorums, transactions};
 use super::metrics::Metrics;
 use super::probe::{self, Probe};
 use crate::connect::{self, Properties};
-use crate::transactions::hanging::Open;
+use crate::transactions::hanging::OpenTransaction;
 
 /// A value, or the reason why it could not be fetched.
 pub type Probed<T> = Result<T, String>;
@@ -37,7 +37,7 @@ pub struct Cluster {
     /// By broker id, for the brokers that the snapshot reached.
     pub probes: BTreeMap<i32, Probe>,
     /// Transactions that have been open for too long and that no coordinator knows.
-    pub hanging: Probed<Vec<Open>>,
+    pub hanging: Probed<Vec<OpenTransaction>>,
 }
 
 impl Cluster {

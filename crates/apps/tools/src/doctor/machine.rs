@@ -175,11 +175,11 @@ fn quorum_flag(config: &NodeConfig) -> &'static str {
 }
 
 /// The timeout for all DNS lookups together.
-const LOOKUPS_MAX: Duration = Duration::from_millis(700);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// Reports advertised host names that do not resolve.
 fn names(config: &NodeConfig, report: &mut Report) {
-    let deadline = Instant::now() + LOOKUPS_MAX;
+    let deadline = Instant::now() + LOOKUP_TIMEOUT;
     for endpoint in config.advertised_broker_listeners() {
         let host = endpoint.host.as_str();
         if matches!(host, "" | "0.0.0.0") {

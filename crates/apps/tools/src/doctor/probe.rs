@@ -21,7 +21,7 @@ use super::cluster::{self, Probed, Settings, call};
 use super::metrics::Metrics;
 use crate::certs::listeners::{Listener, listeners};
 use crate::offsets::MAX_TIMESTAMP;
-use crate::transactions::hanging::Open;
+use crate::transactions::hanging::OpenTransaction;
 
 /// The first version of ListOffsets that finds the largest timestamp.
 const MAX_TIMESTAMP_SINCE: i16 = 7;
@@ -33,7 +33,7 @@ const TRANSACTION_MS_MAX: i64 = 15 * 60 * 1000;
 pub struct Probe {
     pub connection: Option<Connection>,
     /// The transactions that have been open for too long.
-    pub open_transactions: Partial<Open>,
+    pub open_transactions: Partial<OpenTransaction>,
     pub max_timestamps: Partial<(TopicPartition, i64)>,
     pub listeners: Probed<Vec<ProbedListener>>,
     pub metrics: Probed<Metrics>,
@@ -182,7 +182,7 @@ async fn open_transactions(
     connection: &Connection,
     leader_partitions: &LeaderPartitions,
     deadline: Instant,
-) -> Partial<Open> {
+) -> Partial<OpenTransaction> {
     let topics = leader_partitions.0.iter().map(|(name, _, partitions)| TopicRequest {
         name: name.clone(),
         partition_indexes: partitions.clone(),
@@ -203,7 +203,7 @@ async fn open_transactions(
                     && now_ms - producer.last_timestamp > TRANSACTION_MS_MAX
             });
             open.extend(old.map(|producer| {
-                Ok(Open {
+                Ok(OpenTransaction {
                     at: at.clone(),
                     producer,
                 })

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use milena_records::{
-    Batch, BatchHeader, Field, LOG_OVERHEAD_BYTES, Limits, Outline, Piece, Record, RecordError,
+    Batch, BatchHeader, Field, LOG_OVERHEAD_BYTES, Limits, RecordOutline, Piece, Record, RecordError,
     Scan, increment_sequence,
 };
 
@@ -184,7 +184,7 @@ impl Dump {
 }
 
 /// The next record, and the keys of its headers, separated by commas.
-fn next_with_names(scan: &mut Scan) -> Option<Result<(Outline, String), RecordError>> {
+fn next_with_names(scan: &mut Scan) -> Option<Result<(RecordOutline, String), RecordError>> {
     let mut names = Vec::new();
     let outline = scan.next_with(|piece| match piece {
         Piece::Length(Field::HeaderKey, _) => names.push(b','),
@@ -195,7 +195,7 @@ fn next_with_names(scan: &mut Scan) -> Option<Result<(Outline, String), RecordEr
     Some(outline.map(|outline| (outline, names.into_owned())))
 }
 
-fn outline_text(header: &BatchHeader, outline: &Outline) -> String {
+fn outline_text(header: &BatchHeader, outline: &RecordOutline) -> String {
     format!(
         "| offset: {} {}: {} keySize: {} valueSize: {}",
         outline.offset.0,

@@ -65,7 +65,7 @@ impl Plain {
 }
 
 /// Key and value as they are shown.
-pub type Shown = (Option<String>, Option<String>);
+pub type KeyAndValue = (Option<String>, Option<String>);
 
 impl Decoder {
     pub fn plain(key: &str, value: &str) -> Result<Decoder, String> {
@@ -78,7 +78,7 @@ impl Decoder {
         !matches!(self, Decoder::Plain { .. })
     }
 
-    pub fn show(self, record: &Record) -> Shown {
+    pub fn show(self, record: &Record) -> KeyAndValue {
         let (key, value) = (record.key.as_ref(), record.value.as_ref());
         match self {
             Decoder::Plain { key: k, value: v } => {
@@ -89,18 +89,18 @@ impl Decoder {
             _ => self.internal(record).unwrap_or_else(|error| {
                 let offset = record.offset.0;
                 let what = match error {
-                    FormatError::Unknown(kind) => {
+                    FormatError::UnknownType(kind) => {
                         format!("Unknown record type {kind} at offset {offset}, skipping.")
                     }
-                    FormatError::Broken(reason) => format!("Error at offset {offset}, skipping. {reason}"),
+                    FormatError::Corrupt(reason) => format!("Error at offset {offset}, skipping. {reason}"),
                 };
                 (Some(what), None)
             }),
         }
     }
 
-    fn internal(self, record: &Record) -> Result<Shown, FormatError> {
-        let no_key = || FormatError::Broken("the record has no key".to_string());
+    fn internal(self, record: &Record) -> Result<KeyAndValue, FormatError> {
+        let no_key = || FormatError::Corrupt("the record has no key".to_string());
         let key = record.key.as_ref().ok_or_else(no_key)?;
         let value = record.value.as_ref();
         let (type_id, key, value) = match self {
@@ -152,22 +152,22 @@ impl Decoder {
 
 /// Why an internal record can't be shown.
 enum FormatError {
-    Unknown(i32),
-    Broken(String),
+    UnknownType(i32),
+    Corrupt(String),
 }
 
 impl From<DecodeError> for FormatError {
     fn from(error: DecodeError) -> FormatError {
         match error {
-            DecodeError::UnknownRecord { type_id } => FormatError::Unknown(type_id),
-            error => FormatError::Broken(error.to_string()),
+            DecodeError::UnknownRecord { type_id } => FormatError::UnknownType(type_id),
+            error => FormatError::Corrupt(error.to_string()),
         }
     }
 }
 
 impl From<EncodeError> for FormatError {
     fn from(error: EncodeError) -> FormatError {
-        FormatError::Broken(error.to_string())
+        FormatError::Corrupt(error.to_string())
     }
 }
 

@@ -12,7 +12,7 @@ use self::update::{Update, parse_level};
 use crate::connect;
 use crate::output::{self, out};
 use crate::storage;
-use crate::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, Refused, Tool, arg, status};
+use crate::subcommands::{Arg, COMMAND_CONFIG, Command, Parsed, ParseError, Tool, arg, status};
 
 const METADATA: Arg = arg(
     "metadata",
@@ -112,11 +112,11 @@ pub(crate) const TOOL: Tool = Tool {
 pub fn main(args: Vec<String>) -> i32 {
     let parsed = match TOOL.parse(&args) {
         Ok(parsed) => parsed,
-        Err(Refused::Help(text)) => {
+        Err(ParseError::Help(text)) => {
             out(text);
             return 0;
         }
-        Err(Refused::Wrong(text)) => {
+        Err(ParseError::Invalid(text)) => {
             // As in Kafka, without the usage and without a line break.
             let what = TOOL.sentence(&text);
             output::err(format_args!(

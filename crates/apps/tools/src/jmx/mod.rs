@@ -16,7 +16,7 @@ use crate::output::{self, Stop, err, out};
 use source::Source;
 
 /// The timeout for reaching the node and, with `--wait`, for all requested MBeans to appear.
-const WITHIN: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(100);
 
 const SSL: Flag = value(
@@ -77,7 +77,7 @@ pub fn main(args: Vec<String>) -> i32 {
 }
 
 /// Values by MBean and attribute, as `name:attribute`.
-type Look = BTreeMap<String, String>;
+type Sample = BTreeMap<String, String>;
 
 /// The requested MBeans and the output format.
 struct JmxQuery {
@@ -122,10 +122,10 @@ async fn run(args: &[String]) -> Result<i32, Stop> {
     }
 }
 
-async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Result<Look, Stop> {
+async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Result<Sample, Stop> {
     let begun = Instant::now();
     loop {
-        let is_late = begun.elapsed() >= WITHIN;
+        let is_late = begun.elapsed() >= TIMEOUT;
         match source.fetch().await {
             Ok(look) => {
                 let missing = jmx_query.missing(&look);
@@ -144,7 +144,7 @@ async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Resul
                 if is_late {
                     return Err(Stop::Message(format!(
                         "Could not find all requested object names after {} ms. Missing {}",
-                        WITHIN.as_millis(),
+                        TIMEOUT.as_millis(),
                         missing.join(",")
                     )));
                 }
@@ -154,7 +154,7 @@ async fn first_look(source: &Source, jmx_query: &JmxQuery, waits: bool) -> Resul
                 return Err(Stop::Message(format!(
                     "Could not connect to JMX url {} after {} ms. {}",
                     source.name,
-                    WITHIN.as_millis(),
+                    TIMEOUT.as_millis(),
                     failure.reason
                 )));
             }
@@ -197,7 +197,7 @@ impl JmxQuery {
     }
 
     /// The MBeans that were requested by exact name but do not exist.
-    fn missing(&self, look: &Look) -> Vec<String> {
+    fn missing(&self, look: &Sample) -> Vec<String> {
         let is_there = |query: &BeanQuery| {
             let mut beans = look.keys().filter_map(|key| key.rsplit_once(':'));
             query.is_pattern() || beans.any(|(bean, _)| query.matches(bean))
@@ -207,7 +207,7 @@ impl JmxQuery {
         missing.map(|(name, _)| name.clone()).collect()
     }
 
-    fn choose(&self, mut look: Look) -> Look {
+    fn choose(&self, mut look: Sample) -> Sample {
         if let Some(attributes) = &self.attributes {
             look.retain(|key, _| {
                 let attribute = key.rsplit(':').next().unwrap_or_default();
@@ -217,7 +217,7 @@ impl JmxQuery {
         look
     }
 
-    fn print(&self, look: &Look) -> Result<(), Stop> {
+    fn print(&self, look: &Sample) -> Result<(), Stop> {
         let now = now_millis();
         let time = match &self.date_format {
             Some(format) => date(format, now)?,

@@ -10,7 +10,7 @@ use milena_base::percent;
 use milena_http_client::{self as http, Client, Request, Tls, Url};
 use serde_json::Value;
 
-use super::Look;
+use super::Sample;
 use crate::options::Options;
 use crate::settings;
 
@@ -69,7 +69,7 @@ impl Source {
         })
     }
 
-    pub async fn fetch(&self) -> Result<Look, Failure> {
+    pub async fn fetch(&self) -> Result<Sample, Failure> {
         let mut request = Request::get(self.url.clone())
             .header("Accept", "application/json")
             .timeout(TIMEOUT)
@@ -104,7 +104,7 @@ impl Source {
         }
         let body = response.bytes().await.map_err(retriable)?;
         let page = String::from_utf8_lossy(&body);
-        let look: Option<Look> = page.lines().map(read).collect();
+        let look: Option<Sample> = page.lines().map(read).collect();
         look.ok_or_else(|| {
             failed("is not the metrics.listener of a Milena node. To read Apache Kafka's JMX port, use Kafka's own tool")
         })

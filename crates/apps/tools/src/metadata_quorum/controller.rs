@@ -48,23 +48,23 @@ impl fmt::Display for NewController {
     }
 }
 
-const VALID: &str = "Is this a valid controller configuration file?";
+const CONFIG_HINT: &str = "Is this a valid controller configuration file?";
 
 fn node_id(properties: &Properties) -> Result<i32, String> {
     let Some(text) = properties.get("node.id") else {
-        return Err(format!("node.id not found in configuration file. {VALID}"));
+        return Err(format!("node.id not found in configuration file. {CONFIG_HINT}"));
     };
     let wrong = |_| format!("For input string: \"{text}\" (node.id is a number)");
     let id: i32 = text.trim().parse().map_err(wrong)?;
     if id < 0 {
         return Err(format!(
-            "node.id was negative in configuration file. {VALID}"
+            "node.id was negative in configuration file. {CONFIG_HINT}"
         ));
     }
     match properties.get("process.roles") {
         Some(roles) if roles.contains("controller") => Ok(id),
         _ => Err(format!(
-            "process.roles did not contain 'controller' in configuration file. {VALID}"
+            "process.roles did not contain 'controller' in configuration file. {CONFIG_HINT}"
         )),
     }
 }
@@ -82,7 +82,7 @@ fn directory_id(properties: &Properties) -> Result<Uuid, String> {
         .get("metadata.log.dir")
         .map(|directory| directory.trim().to_owned())
         .or_else(|| properties.get("log.dirs").map(first))
-        .ok_or_else(|| format!("Neither metadata.log.dir nor log.dirs were found. {VALID}"))?;
+        .ok_or_else(|| format!("Neither metadata.log.dir nor log.dirs were found. {CONFIG_HINT}"))?;
     let meta = storage::read(&Path::new(&directory).join(meta_properties::FILE))?;
     let meta = meta.ok_or_else(|| format!("Unable to read meta.properties from {directory}"))?;
     meta.directory_id
@@ -109,7 +109,7 @@ fn listeners(properties: &Properties) -> Result<Vec<Listener>, String> {
         }
     }
     let Some(names) = properties.get("controller.listener.names") else {
-        return Err(format!("controller.listener.names was not found. {VALID}"));
+        return Err(format!("controller.listener.names was not found. {CONFIG_HINT}"));
     };
     let listener = |name: &str| {
         let name = name.trim().to_uppercase();

@@ -94,7 +94,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
             crate::progress::run(add(client, &new, parsed.has("dry-run")))
         }
         _ => {
-            let leaving = Leaving::of(parsed)?;
+            let leaving = ControllerRemoval::of(parsed)?;
             return crate::progress::run(leaving.remove(client));
         }
     };
@@ -169,15 +169,15 @@ async fn add(mut client: Client, new: &NewController, dry_run: bool) -> Result<(
 }
 
 /// The flags of `remove-controller`.
-struct Leaving {
+struct ControllerRemoval {
     id: i32,
     directory: Uuid,
     unregister: bool,
     dry_run: bool,
 }
 
-impl Leaving {
-    fn of(parsed: &Parsed) -> Result<Leaving, String> {
+impl ControllerRemoval {
+    fn of(parsed: &Parsed) -> Result<ControllerRemoval, String> {
         let id = TOOL.number(parsed, "controller-id", "Integer")?;
         let id: i32 = id.unwrap_or_default();
         if id < 0 {
@@ -187,7 +187,7 @@ impl Leaving {
         let directory = text
             .parse()
             .map_err(|error| format!("Failed to parse --controller-directory-id: {error}"))?;
-        Ok(Leaving {
+        Ok(ControllerRemoval {
             id,
             directory,
             unregister: parsed.has("unregister"),

@@ -63,16 +63,16 @@ const COMMANDS: [Command; 10] = [
 ];
 
 /// The result of a command.
-pub enum Done {
+pub enum Outcome {
     Output(String),
     Exit,
 }
 
-impl Done {
+impl Outcome {
     pub fn text(self) -> String {
         match self {
-            Done::Output(text) => text,
-            Done::Exit => String::new(),
+            Outcome::Output(text) => text,
+            Outcome::Exit => String::new(),
         }
     }
 }
@@ -149,20 +149,20 @@ impl Shell {
     }
 
     /// Runs a typed line.
-    pub fn type_line(&mut self, line: &str) -> Done {
+    pub fn type_line(&mut self, line: &str) -> Outcome {
         let words = words(line);
         if words.is_empty() {
-            return Done::Output(String::new());
+            return Outcome::Output(String::new());
         }
         self.typed.push(line.to_owned());
         self.run(&words, true)
     }
 
     /// Runs a command.
-    pub fn run(&mut self, words: &[String], interactive: bool) -> Done {
+    pub fn run(&mut self, words: &[String], interactive: bool) -> Outcome {
         let known = |command: &&Command| interactive || !command.shell_only;
         let Some((name, rest)) = words.split_first() else {
-            return Done::Output(String::new());
+            return Outcome::Output(String::new());
         };
         if !COMMANDS
             .iter()
@@ -175,12 +175,12 @@ impl Shell {
                 "invalid choice: '{name}' (choose from {})\n",
                 all.join(", ")
             );
-            return Done::Output(text);
+            return Outcome::Output(text);
         }
         let here = [".".to_owned()];
         let paths: &[String] = if rest.is_empty() { &here } else { rest };
-        Done::Output(match (&name[..], rest) {
-            ("exit", _) => return Done::Exit,
+        Outcome::Output(match (&name[..], rest) {
+            ("exit", _) => return Outcome::Exit,
             ("cat" | "tree" | "man", []) => "too few arguments\n".into(),
             ("cat", _) => self.cat(rest),
             ("tree", _) => self.tree(rest),

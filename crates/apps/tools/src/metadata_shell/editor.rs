@@ -3,7 +3,7 @@
 /// A key on the keyboard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key {
-    Letter(char),
+    Char(char),
     Enter,
     Tab,
     Backspace,
@@ -11,12 +11,12 @@ pub enum Key {
     Left,
     Right,
     LineStart,
-    End,
-    Older,
-    Newer,
+    LineEnd,
+    Up,
+    Down,
     /// Ctrl-U, Ctrl-K and Ctrl-W: delete the text before the cursor, the text after it, and the word before it.
     CutBefore,
-    CutBehind,
+    CutAfter,
     CutWord,
     /// Ctrl-C.
     Interrupt,
@@ -27,7 +27,7 @@ pub enum Key {
 
 /// The result of a key.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Pressed {
+pub enum KeyResult {
     /// The line has changed.
     Edited,
     Entered(String),
@@ -60,15 +60,15 @@ pub fn key(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
         0x02 => Key::Left,
         0x03 => Key::Interrupt,
         0x04 => Key::EndOfInput,
-        0x05 => Key::End,
+        0x05 => Key::LineEnd,
         0x06 => Key::Right,
-        0x0b => Key::CutBehind,
-        0x0e => Key::Newer,
-        0x10 => Key::Older,
+        0x0b => Key::CutAfter,
+        0x0e => Key::Down,
+        0x10 => Key::Up,
         0x15 => Key::CutBefore,
         0x17 => Key::CutWord,
         0x1b => escaped(next)?,
-        first @ 0x20..0x7f => Key::Letter(first.into()),
+        first @ 0x20..0x7f => Key::Char(first.into()),
         first @ 0xc0.. => letter(first, next)?,
         _ => Key::Other,
     })
@@ -86,12 +86,12 @@ fn escaped(mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
             b';' => {}
             last => {
                 return Some(match (last, number) {
-                    (b'A', _) => Key::Older,
-                    (b'B', _) => Key::Newer,
+                    (b'A', _) => Key::Up,
+                    (b'B', _) => Key::Down,
                     (b'C', _) => Key::Right,
                     (b'D', _) => Key::Left,
                     (b'H', _) | (b'~', 1 | 7) => Key::LineStart,
-                    (b'F', _) | (b'~', 4 | 8) => Key::End,
+                    (b'F', _) | (b'~', 4 | 8) => Key::LineEnd,
                     (b'~', 3) => Key::Delete,
                     _ => Key::Other,
                 });
@@ -107,7 +107,7 @@ fn letter(first: u8, mut next: impl FnMut() -> Option<u8>) -> Option<Key> {
         bytes.push(next()?);
     }
     let text = String::from_utf8_lossy(&bytes);
-    Some(text.chars().next().map_or(Key::Other, Key::Letter))
+    Some(text.chars().next().map_or(Key::Other, Key::Char))
 }
 
 impl<'a> Editor<'a> {
@@ -122,15 +122,15 @@ impl<'a> Editor<'a> {
     }
 
     /// Handles a key. `complete` returns the completions for the last word of a text.
-    pub fn press(&mut self, key: Key, complete: impl Fn(&str) -> Vec<String>) -> Pressed {
+    pub fn press(&mut self, key: Key, complete: impl Fn(&str) -> Vec<String>) -> KeyResult {
         match key {
-            Key::Letter(letter) => {
+            Key::Char(letter) => {
                 self.line.insert(self.at, letter);
                 self.at += 1;
             }
-            Key::Enter => return Pressed::Entered(self.line.iter().collect()),
-            Key::Interrupt => return Pressed::Interrupted,
-            Key::EndOfInput if self.line.is_empty() => return Pressed::Ended,
+            Key::Enter => return KeyResult::Entered(self.line.iter().collect()),
+            Key::Interrupt => return KeyResult::Interrupted,
+            Key::EndOfInput if self.line.is_empty() => return KeyResult::Ended,
             Key::Tab => return self.complete(complete),
             Key::Backspace if self.at > 0 => self.cut(self.at - 1, self.at),
             Key::Delete | Key::EndOfInput if self.at < self.line.len() => {
@@ -139,15 +139,15 @@ impl<'a> Editor<'a> {
             Key::Left => self.at = self.at.saturating_sub(1),
             Key::Right => self.at = self.line.len().min(self.at + 1),
             Key::LineStart => self.at = 0,
-            Key::End => self.at = self.line.len(),
+            Key::LineEnd => self.at = self.line.len(),
             Key::CutBefore => self.cut(0, self.at),
-            Key::CutBehind => self.cut(self.at, self.line.len()),
+            Key::CutAfter => self.cut(self.at, self.line.len()),
             Key::CutWord => self.cut(self.word_start(), self.at),
-            Key::Older if self.shown > 0 => self.show(self.shown - 1),
-            Key::Newer if self.shown < self.before.len() => self.show(self.shown + 1),
+            Key::Up if self.shown > 0 => self.show(self.shown - 1),
+            Key::Down if self.shown < self.before.len() => self.show(self.shown + 1),
             _ => {}
         }
-        Pressed::Edited
+        KeyResult::Edited
     }
 
     /// The part of the line that fits into the terminal, and the column of the cursor.
@@ -184,13 +184,13 @@ impl<'a> Editor<'a> {
     }
 
     /// Completes the last word to the common prefix of all completions.
-    fn complete(&mut self, complete: impl Fn(&str) -> Vec<String>) -> Pressed {
+    fn complete(&mut self, complete: impl Fn(&str) -> Vec<String>) -> KeyResult {
         let text: String = self.line[..self.at].iter().collect();
         let start = text.rfind(' ').map_or(0, |blank| blank + 1);
         let typed = text[start..].chars().count();
         let choices = complete(&text);
         let Some(first) = choices.first() else {
-            return Pressed::Edited;
+            return KeyResult::Edited;
         };
         let agree = |count: &usize| {
             let head: String = first.chars().take(*count).collect();
@@ -198,13 +198,13 @@ impl<'a> Editor<'a> {
         };
         let all = (0..=first.chars().count()).rev().find(agree).unwrap_or(0);
         if all <= typed && choices.len() > 1 {
-            return Pressed::Choices(choices);
+            return KeyResult::Choices(choices);
         }
         let more: Vec<char> = first.chars().take(all).skip(typed).collect();
         let at = self.at;
         self.at += more.len();
         self.line.splice(at..at, more);
-        Pressed::Edited
+        KeyResult::Edited
     }
 }
 
@@ -221,11 +221,11 @@ mod tests {
     }
 
     /// Types the bytes. Returns the result of the last key, and the line with `|` at the cursor.
-    fn typed(before: &[&str], bytes: &str) -> (Pressed, String) {
+    fn typed(before: &[&str], bytes: &str) -> (KeyResult, String) {
         let before: Vec<String> = before.iter().map(ToString::to_string).collect();
         let mut editor = Editor::new(&before);
         let mut bytes = bytes.bytes();
-        let mut last = Pressed::Edited;
+        let mut last = KeyResult::Edited;
         while let Some(key) = key(|| bytes.next()) {
             last = editor.press(key, complete);
         }
@@ -250,13 +250,13 @@ mod tests {
         for (bytes, line) in cases {
             assert_eq!(
                 typed(&[], bytes),
-                (Pressed::Edited, line.into()),
+                (KeyResult::Edited, line.into()),
                 "{bytes:?}"
             );
         }
-        assert_eq!(typed(&[], "ls\r").0, Pressed::Entered("ls".into()));
-        assert_eq!(typed(&[], "ls\x03").0, Pressed::Interrupted);
-        assert_eq!(typed(&[], "\x04").0, Pressed::Ended);
+        assert_eq!(typed(&[], "ls\r").0, KeyResult::Entered("ls".into()));
+        assert_eq!(typed(&[], "ls\x03").0, KeyResult::Interrupted);
+        assert_eq!(typed(&[], "\x04").0, KeyResult::Ended);
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
     fn a_word_is_completed_to_the_common_prefix() {
         assert_eq!(typed(&[], "ls t\t").1, "ls topics/|");
         let choices = vec!["configs/".into(), "cluster/".into()];
-        assert_eq!(typed(&[], "ls c\t").0, Pressed::Choices(choices));
+        assert_eq!(typed(&[], "ls c\t").0, KeyResult::Choices(choices));
         assert_eq!(typed(&[], "ls x\t").1, "ls x|");
     }
 
@@ -279,7 +279,7 @@ mod tests {
     fn a_long_line_scrolls_to_the_cursor() {
         let mut editor = Editor::new(&[]);
         for letter in "abcdefgh".chars() {
-            editor.press(Key::Letter(letter), complete);
+            editor.press(Key::Char(letter), complete);
         }
         assert_eq!(editor.view(4), ("fgh".into(), 3));
         editor.press(Key::LineStart, complete);

@@ -14,7 +14,7 @@ use milena_metadata::{Image, Loader, Provenance};
 use milena_protocol::MetadataRecord;
 use milena_records::{Limits, batches};
 
-use self::commands::{Done, Shell};
+use self::commands::{Outcome, Shell};
 use self::nodes::Node;
 use crate::perf::flat;
 use crate::output::{self, Stop, out};
@@ -159,8 +159,8 @@ fn interactive(shell: &mut Shell) -> Result<(), Stop> {
         };
         let line = line.map_err(|error| format!("standard input: {error}"))?;
         match shell.type_line(&line) {
-            Done::Exit => return Ok(()),
-            Done::Output(text) => out(text),
+            Outcome::Exit => return Ok(()),
+            Outcome::Output(text) => out(text),
         }
     }
 }

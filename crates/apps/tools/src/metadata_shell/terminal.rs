@@ -6,8 +6,8 @@ use rustix::termios::{
     InputModes, LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr,
 };
 
-use super::commands::{Done, Shell};
-use super::editor::{Editor, Pressed, key};
+use super::commands::{Outcome, Shell};
+use super::editor::{Editor, KeyResult, key};
 use crate::output::out;
 
 const PROMPT: &str = ">> ";
@@ -15,13 +15,13 @@ const PROMPT: &str = ">> ";
 const COLUMNS: usize = 80;
 
 /// While this value lives, the terminal is in raw mode.
-struct Raw {
+struct RawMode {
     stdin: Stdin,
     before: Termios,
 }
 
-impl Raw {
-    fn new() -> Option<Raw> {
+impl RawMode {
+    fn new() -> Option<RawMode> {
         let stdin = stdin();
         let before = tcgetattr(&stdin).ok()?;
         let mut raw = before.clone();
@@ -29,11 +29,11 @@ impl Raw {
             .remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG | LocalModes::IEXTEN);
         raw.input_modes.remove(InputModes::ICRNL | InputModes::IXON);
         tcsetattr(&stdin, OptionalActions::Drain, &raw).ok()?;
-        Some(Raw { stdin, before })
+        Some(RawMode { stdin, before })
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawMode {
     fn drop(&mut self) {
         let _ = tcsetattr(&self.stdin, OptionalActions::Drain, &self.before);
     }
@@ -50,14 +50,14 @@ pub fn serve(shell: &mut Shell) {
     while let Some(line) = read_line(shell) {
         shell.columns = Some(columns());
         match shell.type_line(&line) {
-            Done::Exit => return,
-            Done::Output(text) => out(text),
+            Outcome::Exit => return,
+            Outcome::Output(text) => out(text),
         }
     }
 }
 
 fn read_line(shell: &Shell) -> Option<String> {
-    let raw = Raw::new()?;
+    let raw = RawMode::new()?;
     let mut bytes = raw.stdin.lock().bytes();
     let mut editor = Editor::new(shell.typed());
     loop {
@@ -66,17 +66,17 @@ fn read_line(shell: &Shell) -> Option<String> {
         out(format_args!("\r{PROMPT}{seen}\x1b[K\r\x1b[{column}C"));
         let key = key(|| bytes.next()?.ok())?;
         match editor.press(key, |text| shell.completions(text)) {
-            Pressed::Edited => {}
-            Pressed::Choices(words) => out(format_args!("\n{}", shell.table(&words))),
-            Pressed::Entered(line) => {
+            KeyResult::Edited => {}
+            KeyResult::Choices(words) => out(format_args!("\n{}", shell.table(&words))),
+            KeyResult::Entered(line) => {
                 out("\n");
                 return Some(line);
             }
-            Pressed::Interrupted => {
+            KeyResult::Interrupted => {
                 out("\n");
                 return Some(String::new());
             }
-            Pressed::Ended => {
+            KeyResult::Ended => {
                 out("\n");
                 return None;
             }

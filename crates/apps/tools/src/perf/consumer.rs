@@ -225,12 +225,12 @@ impl Plan {
 
 /// Counts records and bytes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct Totals {
     records: u64,
     bytes: u64,
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, record: &ConsumerRecord) {
         let sizes = [&record.key, &record.value].map(|field| field.as_ref().map_or(0, |f| f.len()));
         self.records += 1;
@@ -244,7 +244,7 @@ impl Sum {
 
 async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Stop> {
     let (start, started_ms) = (Instant::now(), milena_client::now_millis());
-    let (mut all, mut window) = (Sum::default(), Sum::default());
+    let (mut all, mut window) = (Totals::default(), Totals::default());
     let mut joined: Option<Duration> = None;
     let (mut last_record, mut window_start, mut join_reported) = (start, start, Duration::ZERO);
     while all.records < plan.records {
@@ -277,7 +277,7 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
                 let lead = format!("{when}, 0");
                 out(progress(&lead, all, window, now - window_start, join));
             }
-            (window, window_start) = (Sum::default(), now);
+            (window, window_start) = (Totals::default(), now);
         }
     }
     let elapsed = start.elapsed();
@@ -294,7 +294,7 @@ async fn measure(mut consumer: Consumer, plan: &Plan) -> Result<Vec<Metric>, Sto
 }
 
 /// A line with totals and rates. `joining` is the part of `elapsed` that the consumer waited for its partitions.
-fn progress(lead: &str, all: Sum, window: Sum, elapsed: Duration, joining: Duration) -> String {
+fn progress(lead: &str, all: Totals, window: Totals, elapsed: Duration, joining: Duration) -> String {
     let fetching = elapsed.saturating_sub(joining);
     let rate = |amount: f64, time: Duration| match time.as_millis() {
         0 => 0.0,
@@ -357,7 +357,7 @@ mod tests {
 
     #[test]
     fn lines_match_kafkas_format() {
-        let sum = Sum {
+        let sum = Totals {
             records: 250,
             bytes: 35_022,
         };

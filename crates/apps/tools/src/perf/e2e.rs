@@ -16,7 +16,7 @@ use crate::options::{HELP, Options, Spec, VERSION, value};
 use crate::output::{self, Stop, out};
 use crate::{offsets, topics};
 
-const POLL_MAX: Duration = Duration::from_secs(60);
+const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub const SPEC: Spec = Spec {
     about: "Measures end-to-end latency by producing and consuming one record at a time.",
@@ -149,7 +149,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
     let client = ClientConfig::new(&properties).map_err(stop)?;
     let make = || Client::new(client.clone(), connect::seed()).with_notice(connect::warn);
     let (mut for_lookup, for_producer, for_consumer) = (make(), make(), make());
-    let shape = Shape::of(&options)?;
+    let shape = RecordSpec::of(&options)?;
     milena_client::run(async move {
         let starts = starts(&mut for_lookup, &shape.topic).await?;
         let consumer = Consumer::new(for_consumer, consumer, Subscription::Partitions(starts));
@@ -160,7 +160,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 }
 
 /// The sizes of the records.
-struct Shape {
+struct RecordSpec {
     topic: Str,
     count: usize,
     value: usize,
@@ -170,10 +170,10 @@ struct Shape {
     header_value: usize,
 }
 
-impl Shape {
-    fn of(options: &Options) -> Result<Shape, Stop> {
+impl RecordSpec {
+    fn of(options: &Options) -> Result<RecordSpec, Stop> {
         let number = |name: &str| Ok::<usize, String>(options.number(name)?.unwrap_or_default());
-        Ok(Shape {
+        Ok(RecordSpec {
             topic: Str::copy(options.value("topic")?.unwrap_or_default()),
             count: number("num-records")?,
             value: number("record-size")?,
@@ -239,7 +239,7 @@ async fn partitions(client: &mut Client, topic: &Str) -> Result<Vec<i32>, Stop> 
 async fn measure(
     mut producer: Producer,
     mut consumer: Consumer,
-    shape: &Shape,
+    shape: &RecordSpec,
 ) -> Result<(), Stop> {
     let mut random = connect::seed();
     let mut latencies_ms = Vec::with_capacity(shape.count.min(1 << 20));
@@ -253,7 +253,7 @@ async fn measure(
         if let Some(failed) = producer.take_failed().pop() {
             return Err(stop(failed.error));
         }
-        let until = tokio::time::Instant::now() + POLL_MAX;
+        let until = tokio::time::Instant::now() + POLL_TIMEOUT;
         let read = consumer.next(until).await.map_err(stop)?;
         let elapsed_ms = sent.elapsed().as_nanos() as f64 / 1e6;
         let Some(read) = read else {

@@ -15,19 +15,19 @@ pub struct Stats {
     latencies_ms: Vec<u32>,
     steady: bool,
     quiet: bool,
-    total: Sum,
-    window: Sum,
+    total: Totals,
+    window: Totals,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct Totals {
     count: u64,
     bytes: u64,
     latency_ms: u64,
     latency_ms_max: u64,
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, latency_ms: u64, bytes: u64) {
         self.count += 1;
         self.bytes += bytes;
@@ -54,8 +54,8 @@ impl Stats {
             latencies_ms: Vec::new(),
             steady,
             quiet: false,
-            total: Sum::default(),
-            window: Sum::default(),
+            total: Totals::default(),
+            window: Totals::default(),
         }
     }
 
@@ -87,7 +87,7 @@ impl Stats {
             "{first}{} records sent, {a_second:.1} records/sec ({mb:.2} MB/sec), {average:.1} ms avg latency, {:.1} ms max latency.\n",
             self.window.count, self.window.latency_ms_max as f64
         );
-        self.window = Sum::default();
+        self.window = Totals::default();
         self.window_start = now;
         (!self.quiet).then_some(line)
     }

@@ -2,7 +2,7 @@
 
 use crate::connect::{self, Properties};
 use crate::output::{Stop, out};
-use crate::subcommands::{Parsed, Refused, Tool};
+use crate::subcommands::{Parsed, ParseError, Tool};
 
 /// Parses a command line. The flags in `many` take all values up to the next flag.
 pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop> {
@@ -25,7 +25,7 @@ pub fn parse(tool: &Tool, args: &[String], many: &[&str]) -> Result<Parsed, Stop
     // As in Kafka, an empty command line prints the usage and is not an error.
     if args.is_empty() || has_help {
         let help = tool.parse(&[tool.commands[0].name.to_owned(), "--help".to_owned()]);
-        if let Err(Refused::Help(text)) = help {
+        if let Err(ParseError::Help(text)) = help {
             out(without_command(tool, &text));
         }
         return Err(Stop::Status(if has_help { 1 } else { 0 }));
@@ -38,8 +38,8 @@ pub fn wrong(tool: &Tool, what: &str) -> Stop {
     refusal(tool, tool.wrong(tool.commands.first(), what))
 }
 
-fn refusal(tool: &Tool, refused: Refused) -> Stop {
-    let (Refused::Help(text) | Refused::Wrong(text)) = refused;
+fn refusal(tool: &Tool, refused: ParseError) -> Stop {
+    let (ParseError::Help(text) | ParseError::Invalid(text)) = refused;
     Stop::Usage(without_command(tool, text.trim_end()))
 }
 

@@ -229,14 +229,14 @@ fn transactional_id(parsed: &Parsed, properties: &mut connect::Properties) {
 }
 
 /// The statistics for both summaries.
-struct Measured {
+struct Measurements {
     all: Stats,
     steady: Option<Stats>,
     start: Instant,
     failed: FailedRecords,
 }
 
-impl Measured {
+impl Measurements {
     fn lose(&mut self, error: &Error) {
         let reason = output::with_exception(error);
         if self.failed.add(&reason) {
@@ -280,7 +280,7 @@ async fn measure(
     }
     let start = Instant::now();
     let mut since = start;
-    let mut measured = Measured {
+    let mut measured = Measurements {
         all: Stats::new(plan.records, plan.interval, false, start),
         steady: None,
         start,
@@ -339,7 +339,7 @@ async fn measure(
     Ok((producer.metrics(), measured.failed))
 }
 
-fn print_summary(measured: &mut Measured) {
+fn print_summary(measured: &mut Measurements) {
     let now = Instant::now();
     out(measured.all.summary(now));
     if let Some(steady) = &mut measured.steady {
@@ -350,7 +350,7 @@ fn print_summary(measured: &mut Measured) {
 /// Waits until `--throughput` allows record number `at`. Batches are sent meanwhile.
 async fn throttle(
     producer: &mut Producer,
-    measured: &mut Measured,
+    measured: &mut Measurements,
     plan: &Plan,
     at: u64,
 ) -> Result<(), Stop> {

@@ -15,7 +15,7 @@ use crate::options::{BOOTSTRAP_SERVER, HELP, Options, Spec, VERSION, switch, val
 use crate::output::{self, Stop, out};
 
 /// The timeout for a member to leave its group on close.
-const CLOSE_LIMIT: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub const SPEC: Spec = Spec {
     about: "Measures share consumer throughput.",
@@ -111,7 +111,7 @@ struct Plan {
 
 /// The totals of one member.
 #[derive(Clone, Debug, Default)]
-struct Read {
+struct Totals {
     records: u64,
     bytes: u64,
     metrics: Vec<Metric>,
@@ -156,10 +156,10 @@ fn run(args: &[String]) -> Result<i32, Stop> {
         let members: Vec<_> = ids.iter().enumerate().map(member).collect();
         let results = members.into_iter().map(|member| member.join());
         let results = results.map(|end| end.expect("a member does not panic"));
-        results.collect::<Result<Vec<Read>, Stop>>()
+        results.collect::<Result<Vec<Totals>, Stop>>()
     })?;
     let ended = now_millis();
-    let line = |read: &Read| line(&plan.date_format, (started, ended), read, read);
+    let line = |read: &Totals| line(&plan.date_format, (started, ended), read, read);
     if options.has("show-consumer-stats") {
         for (at, (read, id)) in results.iter().zip(&ids).enumerate() {
             let (at, line) = (at + 1, line(read)?);
@@ -168,7 +168,7 @@ fn run(args: &[String]) -> Result<i32, Stop> {
             ));
         }
     }
-    let all = Read {
+    let all = Totals {
         records: results.iter().map(|read| read.records).sum(),
         bytes: results.iter().map(|read| read.bytes).sum(),
         metrics: Vec::new(),
@@ -189,12 +189,12 @@ fn run(args: &[String]) -> Result<i32, Stop> {
 }
 
 /// Runs one member.
-async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Read, Stop> {
+async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Totals, Stop> {
     let config = ShareConfig::new(properties).map_err(stop)?;
     let client = ClientConfig::new(properties).map_err(stop)?;
     let client = Client::new(client, connect::seed()).with_notice(connect::warn);
     let mut consumer = ShareConsumer::new(client, config, vec![plan.topic.clone()]);
-    let (mut all, mut reported) = (Read::default(), Read::default());
+    let (mut all, mut reported) = (Totals::default(), Totals::default());
     let (mut last_record, mut last_line) = (Instant::now(), (Instant::now(), now_millis()));
     while plan.read.load(Ordering::Relaxed) < plan.records && last_record.elapsed() <= plan.timeout
     {
@@ -212,7 +212,7 @@ async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Read
         }
         let now = (Instant::now(), now_millis());
         if plan.detailed {
-            let window = Read {
+            let window = Totals {
                 records: all.records - reported.records,
                 bytes: all.bytes - reported.bytes,
                 metrics: Vec::new(),
@@ -224,7 +224,7 @@ async fn measure(properties: &Properties, plan: &Plan, at: usize) -> Result<Read
     }
     consumer.commit().await.map_err(stop)?;
     all.metrics = consumer.metrics();
-    consumer.close(CLOSE_LIMIT).await.map_err(stop)?;
+    consumer.close(CLOSE_TIMEOUT).await.map_err(stop)?;
     Ok(all)
 }
 
@@ -235,7 +235,7 @@ fn bytes(delivery: &Delivery) -> u64 {
 }
 
 /// A line with the totals and the rates of one interval.
-fn line(format: &str, (from, to): (i64, i64), all: &Read, window: &Read) -> Result<String, String> {
+fn line(format: &str, (from, to): (i64, i64), all: &Totals, window: &Totals) -> Result<String, String> {
     let mb = |bytes: u64| bytes as f64 / (1024.0 * 1024.0);
     let ms = to - from;
     let seconds = ms.max(1) as f64 / 1000.0;
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_line_matches_kafkas_format() {
-        let read = Read {
+        let read = Totals {
             records: 273,
             bytes: 35_442,
             metrics: Vec::new(),

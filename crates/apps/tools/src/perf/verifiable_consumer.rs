@@ -16,7 +16,7 @@ use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
 /// How long the current poll may still take after a signal.
-const LAST_POLL: Duration = Duration::from_secs(1);
+const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const RANGE: &str = "org.apache.kafka.clients.consumer.RangeAssignor";
 
 const fn flag(name: &'static str, help: &'static str) -> Arg {
@@ -163,7 +163,7 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
-    let reader = output::Reader::new();
+    let reader = output::StdoutWatcher::new();
     print_event("startup_complete", &[]);
     let mut assigned = BTreeSet::new();
     let mut left = plan.count;
@@ -182,7 +182,7 @@ async fn consume(mut consumer: Consumer, plan: &Plan) -> Result<(), Stop> {
             match ended {
                 Some(batch) => batch,
                 // Records that this poll has returned have to be printed, since they may be committed.
-                None => timeout(LAST_POLL, polling).await.unwrap_or(Ok(Vec::new())),
+                None => timeout(LAST_POLL_TIMEOUT, polling).await.unwrap_or(Ok(Vec::new())),
             }
         };
         let batch = batch.map_err(stop)?;

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use milena_client::consumer::TopicPartition;
-use milena_client::share::{Acknowledge, Delivery, Settled, ShareConfig};
+use milena_client::share::{Acknowledge, Delivery, AckResult, ShareConfig};
 use milena_client::{Client, ClientConfig, ShareConsumer, Target};
 use milena_protocol::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use milena_protocol::{IncrementalAlterConfigsRequest, Str};
@@ -18,8 +18,8 @@ use crate::output::{self, Stop, out};
 use crate::subcommands::{Arg, Command, Parsed, Tool, arg};
 
 /// How long a poll may still take after a signal.
-const LAST_POLL: Duration = Duration::from_secs(1);
-const CLOSE_LIMIT: Duration = Duration::from_secs(30);
+const LAST_POLL_TIMEOUT: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The config resource type of groups.
 const GROUP: i8 = 32;
 
@@ -90,7 +90,7 @@ struct Plan {
     reset: Option<&'static str>,
 }
 
-const WORDS: [(&str, Acknowledge); 4] = [
+const ACK_TYPES: [(&str, Acknowledge); 4] = [
     ("accept", Acknowledge::Accept),
     ("release", Acknowledge::Release),
     ("reject", Acknowledge::Reject),
@@ -131,7 +131,7 @@ fn plan(parsed: &Parsed) -> Result<Plan, Stop> {
     }
     let words = parsed.value("ack-pattern").unwrap_or_default();
     let word = |text: &str| {
-        let mut known = WORDS.iter();
+        let mut known = ACK_TYPES.iter();
         known.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()))
     };
     let words = words.split(',').filter(|word| !word.is_empty()).map(word);
@@ -193,7 +193,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     let signals = [SignalKind::interrupt(), SignalKind::terminate()].map(signal);
     let [mut interrupt, mut terminate] =
         signals.map(|s| s.expect("signal handlers can be installed"));
-    let reader = output::Reader::new();
+    let reader = output::StdoutWatcher::new();
     let mut positions = PatternPositions::new();
     let mut acknowledged = 0;
     let mut stopped = false;
@@ -209,7 +209,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
             stopped = ended.is_none();
             match ended {
                 Some(batch) => batch,
-                None => timeout(LAST_POLL, polling).await.unwrap_or(Ok(Vec::new())),
+                None => timeout(LAST_POLL_TIMEOUT, polling).await.unwrap_or(Ok(Vec::new())),
             }
         };
         let batch = batch.map_err(stop)?;
@@ -225,7 +225,7 @@ async fn consume(mut consumer: ShareConsumer, plan: &Plan) -> Result<(), Stop> {
     if stopped {
         print_event("shutdown_requested", &[]);
     }
-    let closed = consumer.close(CLOSE_LIMIT).await;
+    let closed = consumer.close(CLOSE_TIMEOUT).await;
     print_settled(&consumer.settled(), plan);
     closed.map_err(stop)?;
     print_event("shutdown_complete", &[]);
@@ -306,7 +306,7 @@ fn print_batch(batch: &[Delivery], verbose: bool) {
 }
 
 /// Prints the results of acknowledgements. Returns how many succeeded.
-fn print_settled(settled: &[Settled], plan: &Plan) -> u64 {
+fn print_settled(settled: &[AckResult], plan: &Plan) -> u64 {
     let mut taken = 0;
     for one in settled {
         let count = one.offsets.len() as u64;
@@ -331,9 +331,9 @@ fn print_settled(settled: &[Settled], plan: &Plan) -> u64 {
     taken
 }
 
-fn counts(settled: &Settled) -> String {
+fn counts(settled: &AckResult) -> String {
     let count = |what| settled.offsets.values().filter(|w| **w == what).count();
-    let all = WORDS.map(|(word, what)| (word.to_uppercase(), count(what)));
+    let all = ACK_TYPES.map(|(word, what)| (word.to_uppercase(), count(what)));
     let nonzero = all.iter().filter(|(_, count)| *count > 0);
     let nonzero: Vec<String> = nonzero
         .map(|(word, count)| format!("\"{word}\":{count}"))

@@ -24,7 +24,7 @@ const BUSY: &str = "Cannot execute because there is an existing partition assign
 const VERIFY_LATER: &str = "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 
 /// The backoff before a log directory move is retried.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The options of `--execute`. Throttles are in bytes per second; a negative number means none.
 pub struct Execution {
@@ -36,20 +36,20 @@ pub struct Execution {
 }
 
 /// Runs actions against a cluster.
-pub struct At {
+pub struct Reassigner {
     pub client: Client,
 }
 
-type Done = Result<(), Failure>;
+type ActionResult = Result<(), Failure>;
 
-impl At {
-    pub async fn list(&mut self) -> Done {
+impl Reassigner {
+    pub async fn list(&mut self) -> ActionResult {
         let all = reassignments::list(&mut self.client, None).await?;
         out(states::ongoing(&all) + "\n");
         Ok(())
     }
 
-    pub async fn generate(&mut self, topics: &str, brokers: &str, racks: bool) -> Done {
+    pub async fn generate(&mut self, topics: &str, brokers: &str, racks: bool) -> ActionResult {
         let allowed: BTreeSet<i32> = plan::brokers(brokers)?.into_iter().collect();
         let topics = plan::topics(topics)?;
         let names = topics.iter().map(String::as_str).collect();
@@ -87,7 +87,7 @@ impl At {
         Ok(current.collect())
     }
 
-    pub async fn execute(&mut self, plan: &Plan, execution: &Execution) -> Done {
+    pub async fn execute(&mut self, plan: &Plan, execution: &Execution) -> ActionResult {
         let ongoing = reassignments::list(&mut self.client, None).await?;
         if !execution.additional && !ongoing.is_empty() {
             return Err(Failure::Terse(BUSY.into()));
@@ -143,7 +143,7 @@ impl At {
         ongoing: &Reassignments,
         proposed: &Assignment,
         current: &Assignment,
-    ) -> Done {
+    ) -> ActionResult {
         let (between, within) = (execution.throttle, execution.dir_throttle);
         if between < 0 && within < 0 {
             return Ok(());
@@ -197,7 +197,7 @@ impl At {
     }
 
     /// Retries until every move has begun, or until the timeout.
-    async fn move_dirs(&mut self, mut pending: BTreeMap<Replica, String>, timeout_ms: i64) -> Done {
+    async fn move_dirs(&mut self, mut pending: BTreeMap<Replica, String>, timeout_ms: i64) -> ActionResult {
         let timeout = Duration::from_millis(timeout_ms.max(0) as u64);
         let until = Instant::now() + timeout;
         while !pending.is_empty() {
@@ -220,7 +220,7 @@ impl At {
                     joined(pending.keys().map(named_replica))
                 )));
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
         Ok(())
     }
@@ -230,7 +230,7 @@ impl At {
         cluster::dirs(&mut self.client, &brokers).await
     }
 
-    pub async fn verify(&mut self, plan: &Plan, preserve: bool) -> Done {
+    pub async fn verify(&mut self, plan: &Plan, preserve: bool) -> ActionResult {
         let ongoing = reassignments::list(&mut self.client, None).await?;
         let settled = plan.targets.iter().map(|(tp, _)| tp);
         let settled = settled.filter(|tp| !ongoing.contains_key(*tp));
@@ -246,7 +246,7 @@ impl At {
         Ok(())
     }
 
-    pub async fn cancel(&mut self, plan: &Plan, preserve: bool, timeout_ms: i64) -> Done {
+    pub async fn cancel(&mut self, plan: &Plan, preserve: bool, timeout_ms: i64) -> ActionResult {
         let partitions: Vec<TopicPartition> =
             plan.targets.iter().map(|(tp, _)| tp.clone()).collect();
         let ongoing = reassignments::list(&mut self.client, Some(&partitions)).await?;

@@ -280,7 +280,7 @@ fn act(action: &str, options: &Options) -> Result<(), Failure> {
         let given = options.number(flag).map_err(Failure::Command)?;
         Ok(given.unwrap_or(-1))
     };
-    let mut at = actions::At { client };
+    let mut at = actions::Reassigner { client };
     match action {
         "generate" => {
             let topics = text("topics-to-move-json-file")?;

@@ -16,7 +16,7 @@ use milena_protocol::{
     DescribeShareGroupOffsetsRequest, ShareGroupDescribeRequest, Str,
 };
 
-use crate::consumer_groups::collect::{self, Listed, at_coordinator, missing};
+use crate::consumer_groups::collect::{self, GroupListing, at_coordinator, missing};
 
 /// A described share group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,9 +50,9 @@ pub struct Offsets {
 }
 
 /// Share groups on all brokers, sorted by id.
-pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<Listed>, Error> {
+pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
     let groups = collect::list_all(client).await?.into_iter();
-    let is_selected = |group: &Listed| {
+    let is_selected = |group: &GroupListing| {
         let by_state = states.is_empty() || states.contains(&group.state);
         group.group_type == "Share" && by_state
     };

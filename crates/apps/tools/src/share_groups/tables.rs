@@ -8,7 +8,7 @@ use milena_client::consumer::TopicPartition;
 use milena_client::share::Backlog;
 
 use super::collect::{Group, Member};
-use crate::consumer_groups::collect::Listed;
+use crate::consumer_groups::collect::GroupListing;
 use crate::consumer_groups::tables::assignment;
 use crate::output;
 
@@ -38,7 +38,7 @@ fn or_none(value: Option<impl Display>) -> String {
 }
 
 /// `--list`: names alone, or with states.
-pub fn listing(groups: &[Listed], with_state: bool) -> String {
+pub fn listing(groups: &[GroupListing], with_state: bool) -> String {
     if !with_state {
         return groups.iter().map(|group| group.id.clone() + "\n").collect();
     }

@@ -7,7 +7,7 @@ use milena_client::{Client, Error, Node, Target};
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
 
-use crate::consumer_groups::collect::{self, Listed, at_coordinator, missing};
+use crate::consumer_groups::collect::{self, GroupListing, at_coordinator, missing};
 use crate::offsets::{self, EARLIEST, LATEST};
 
 /// A streams group as its coordinator describes it.
@@ -68,9 +68,9 @@ impl Group {
 }
 
 /// Streams groups on all brokers, sorted by id.
-pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<Listed>, Error> {
+pub async fn list(client: &mut Client, states: &[String]) -> Result<Vec<GroupListing>, Error> {
     let groups = collect::list_all(client).await?.into_iter();
-    let is_selected = |group: &Listed| {
+    let is_selected = |group: &GroupListing| {
         let by_state = states.is_empty() || states.contains(&group.state);
         group.group_type == "Streams" && by_state
     };

@@ -6,7 +6,7 @@ use milena_client::consumer::TopicPartition;
 use milena_protocol::streams_group_describe_response::{Assignment, Member, TaskIds};
 
 use super::collect::{Group, Progress};
-use crate::consumer_groups::collect::Listed;
+use crate::consumer_groups::collect::GroupListing;
 use crate::reset_offsets::Plan;
 
 /// Formats a table. `least` has the minimum column widths; further columns are not padded.
@@ -31,14 +31,14 @@ fn table(least: &[usize], head: &[&str], rows: impl Iterator<Item = Vec<String>>
 }
 
 /// `--list`: names alone, or with states.
-pub fn listing(groups: &[Listed], with_state: bool) -> String {
+pub fn listing(groups: &[GroupListing], with_state: bool) -> String {
     if !with_state {
         return groups
             .iter()
             .map(|group| format!("{}\n", group.id))
             .collect();
     }
-    let row = |group: &Listed| vec![group.id.clone(), group.state.clone()];
+    let row = |group: &GroupListing| vec![group.id.clone(), group.state.clone()];
     table(&[15], &["GROUP", "STATE"], groups.iter().map(row))
 }
 

@@ -11,7 +11,7 @@ use milena_protocol::{ApiKey, DeleteTopicsRequest, Str};
 use crate::output;
 
 /// The first version that accepts topic ids.
-const BY_ID: Option<i16> = Some(6);
+const TOPIC_ID_VERSION: Option<i16> = Some(6);
 
 /// Deletes topics by their ids, so that a retry after a lost response does not delete a recreated topic.
 pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Error> {
@@ -19,7 +19,7 @@ pub async fn delete_named(client: &mut Client, names: &[Str]) -> Result<(), Erro
     let mut left: BTreeMap<Str, Uuid> = names.iter().map(|n| (n.clone(), id(n))).collect();
     let done = client.retry("deleteTopics", async |client: &mut Client| {
         let connection = client.connection(Target::Controller).await?;
-        let by_id = connection.version(ApiKey::DeleteTopics) >= BY_ID;
+        let by_id = connection.version(ApiKey::DeleteTopics) >= TOPIC_ID_VERSION;
         let mut request = request(&left, by_id);
         request.timeout_ms = client.config().request_timeout.as_millis() as i32;
         let response = connection.call(&request).await?;

@@ -26,7 +26,7 @@ pub(crate) struct Search {
 
 /// An open transaction in a partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Open {
+pub(crate) struct OpenTransaction {
     pub at: TopicPartition,
     pub producer: ProducerState,
 }
@@ -55,7 +55,7 @@ impl Search {
         }
     }
 
-    pub(super) async fn run(&self, client: &mut Client) -> Result<Vec<Open>, String> {
+    pub(super) async fn run(&self, client: &mut Client) -> Result<Vec<OpenTransaction>, String> {
         let partitions = self.partitions(client).await?;
         let candidates = self.candidates(client, &partitions).await?;
         let producers: BTreeSet<i64> = candidates
@@ -107,7 +107,7 @@ impl Search {
         &self,
         client: &mut Client,
         partitions: &[TopicPartition],
-    ) -> Result<Vec<Open>, String> {
+    ) -> Result<Vec<OpenTransaction>, String> {
         let at = self
             .broker
             .map_or("Optional.empty".into(), |id| format!("Optional[{id}]"));
@@ -122,7 +122,7 @@ impl Search {
             };
             let producers = producers.map_err(failed(&what))?;
             let old = producers.into_iter().filter(is_old);
-            found.extend(old.map(|producer| Open {
+            found.extend(old.map(|producer| OpenTransaction {
                 at: partition.clone(),
                 producer,
             }));
@@ -145,17 +145,17 @@ async fn described(client: &mut Client, id: &Str) -> Result<BTreeSet<TopicPartit
 /// The transactions for which no coordinator will write a marker. `expected` has the partitions of each producer's
 /// transaction.
 pub(crate) fn hanging(
-    open: Vec<Open>,
+    open: Vec<OpenTransaction>,
     expected: &BTreeMap<i64, BTreeSet<TopicPartition>>,
-) -> Vec<Open> {
-    let is_expected = |open: &Open| {
+) -> Vec<OpenTransaction> {
+    let is_expected = |open: &OpenTransaction| {
         let partitions = expected.get(&open.producer.producer_id);
         partitions.is_some_and(|partitions| partitions.contains(&open.at))
     };
     open.into_iter().filter(|open| !is_expected(open)).collect()
 }
 
-pub(crate) fn table(found: &[Open], now_ms: i64) -> String {
+pub(crate) fn table(found: &[OpenTransaction], now_ms: i64) -> String {
     let rows = found.iter().map(|open| {
         let producer = &open.producer;
         vec![
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_transaction_known_to_its_coordinator_is_not_hanging() {
-        let open = |partition, producer_id| Open {
+        let open = |partition, producer_id| OpenTransaction {
             at: TopicPartition::new("t", partition),
             producer: ProducerState {
                 producer_id,

@@ -158,7 +158,7 @@ fn failed(what: &str) -> impl FnOnce(Error) -> String {
 }
 
 fn run(parsed: &Parsed) -> Result<(), String> {
-    let work = Work::of(parsed)?;
+    let work = TransactionCommand::of(parsed)?;
     let properties = connect::of_subcommand(parsed)?;
     let mut client = connect::admin(&properties)
         .map_err(|error| format!("Failed to create new KafkaAdminClient\n{error}"))?;
@@ -167,7 +167,7 @@ fn run(parsed: &Parsed) -> Result<(), String> {
 
 /// A parsed command.
 #[derive(Debug)]
-pub(crate) enum Work {
+pub(crate) enum TransactionCommand {
     List {
         duration_ms: i64,
         pattern: Option<Str>,
@@ -186,34 +186,34 @@ pub(crate) enum Work {
     Terminate(Str),
 }
 
-impl Work {
-    pub(crate) fn of(parsed: &Parsed) -> Result<Work, String> {
+impl TransactionCommand {
+    pub(crate) fn of(parsed: &Parsed) -> Result<TransactionCommand, String> {
         Ok(match parsed.command {
-            "list" => Work::List {
+            "list" => TransactionCommand::List {
                 duration_ms: TOOL
                     .number(parsed, "duration-filter", "Long")?
                     .unwrap_or(-1),
                 pattern: parsed.value("transactional-id-pattern").map(Str::copy),
             },
-            "describe" => Work::Describe(Str::copy(
+            "describe" => TransactionCommand::Describe(Str::copy(
                 parsed.value("transactional-id").unwrap_or_default(),
             )),
-            "describe-producers" => Work::DescribeProducers {
+            "describe-producers" => TransactionCommand::DescribeProducers {
                 of: partition(parsed)?,
                 broker: TOOL.number(parsed, "broker-id", "Integer")?,
             },
-            "abort" => Work::of_abort(parsed)?,
-            "find-hanging" => Work::FindHanging(hanging::Search::of(parsed)?),
-            _ => Work::Terminate(Str::copy(
+            "abort" => TransactionCommand::of_abort(parsed)?,
+            "find-hanging" => TransactionCommand::FindHanging(hanging::Search::of(parsed)?),
+            _ => TransactionCommand::Terminate(Str::copy(
                 parsed.value("transactionalId").unwrap_or_default(),
             )),
         })
     }
 
-    fn of_abort(parsed: &Parsed) -> Result<Work, String> {
+    fn of_abort(parsed: &Parsed) -> Result<TransactionCommand, String> {
         let of = partition(parsed)?;
         if let Some(start) = TOOL.number(parsed, "start-offset", "Long")? {
-            return Ok(Work::AbortAt { of, start });
+            return Ok(TransactionCommand::AbortAt { of, start });
         }
         let Some(producer_id) = TOOL.number(parsed, "producer-id", "Long")? else {
             return Err("The transaction to abort must be identified either with --start-offset (for brokers on 3.0 or above) or with --producer-id, --producer-epoch, and --coordinator-epoch (for older brokers)".into());
@@ -221,7 +221,7 @@ impl Work {
         let missing = |flag: &str| format!("Missing required argument --{flag}");
         let producer_epoch = TOOL.number(parsed, "producer-epoch", "Short")?;
         let coordinator_epoch: Option<i32> = TOOL.number(parsed, "coordinator-epoch", "Integer")?;
-        Ok(Work::Abort(Abort {
+        Ok(TransactionCommand::Abort(Abort {
             of,
             producer_id,
             producer_epoch: producer_epoch.ok_or_else(|| missing("producer-epoch"))?,
@@ -234,7 +234,7 @@ impl Work {
 
     async fn done(self, client: &mut Client) -> Result<(), String> {
         match self {
-            Work::List {
+            TransactionCommand::List {
                 duration_ms,
                 pattern,
             } => {
@@ -243,7 +243,7 @@ impl Work {
                     &found.map_err(failed("Failed to list transactions"))?,
                 ));
             }
-            Work::Describe(id) => {
+            TransactionCommand::Describe(id) => {
                 let what =
                     format!("Failed to describe transaction state of transactional-id `{id}`");
                 let (coordinator, state) =
@@ -254,22 +254,22 @@ impl Work {
                     milena_client::now_millis(),
                 ));
             }
-            Work::DescribeProducers { of, broker } => {
+            TransactionCommand::DescribeProducers { of, broker } => {
                 let at = broker.map_or("leader".into(), |id| format!("broker {id}"));
                 let what = format!("Failed to describe producers for partition {of} on {at}");
                 let found = requests::producers(client, &of, broker).await;
                 out(producers(&found.map_err(failed(&what))?));
             }
-            Work::AbortAt { of, start } => {
+            TransactionCommand::AbortAt { of, start } => {
                 let abort = Abort::at(client, of, start).await?;
                 abort.carry_out(client).await?;
             }
-            Work::Abort(abort) => abort.carry_out(client).await?,
-            Work::FindHanging(search) => {
+            TransactionCommand::Abort(abort) => abort.carry_out(client).await?,
+            TransactionCommand::FindHanging(search) => {
                 let found = search.run(client).await?;
                 out(hanging::table(&found, milena_client::now_millis()));
             }
-            Work::Terminate(id) => {
+            TransactionCommand::Terminate(id) => {
                 let what = format!("Failed to force terminate transactionalId `{id}`");
                 requests::terminate(client, &id).await.map_err(failed(&what))?;
             }

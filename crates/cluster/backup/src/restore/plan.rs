@@ -13,7 +13,7 @@ use milena_tiered::{RemoteStorage, SegmentMetadata, catalog};
 use super::missing::{RetentionBounds, with_cluster_configs};
 use super::offsets::{DroppedOffsets, StoredOffsets};
 use super::ownership::Ownership;
-use super::segments::Tiered;
+use super::segments::TieredPartition;
 use super::{Backup, liveness, refuse};
 use crate::blobs::{self, Input, Position};
 use crate::layout::{Layout, Piece, VERSION_1, are_related, chain_with_gaps, list};
@@ -238,7 +238,7 @@ impl Plan {
                 let retention = RetentionBounds::of(&self.image, &topic.name, &config, now);
                 partitions.extend(topic.partitions.iter().map(|(index, partition)| {
                     let id = TopicIdPartition::new(topic.id, *index);
-                    Tiered {
+                    TieredPartition {
                         topic: &topic.name,
                         id,
                         epoch: Epoch(partition.leader_epoch),

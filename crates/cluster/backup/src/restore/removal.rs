@@ -5,7 +5,7 @@ use milena_tiered::RemoteStorage;
 use super::{Backup, liveness, refuse};
 use crate::Error;
 use crate::layout::list;
-use crate::proof::Commanded;
+use crate::proof::OperatorRemoval;
 
 /// Deletes the objects of a generation whose cluster is stopped, and returns their number. Remote segments stay,
 /// because other generations share them. An interrupted removal can be repeated.
@@ -15,7 +15,7 @@ pub async fn remove(storage: &RemoteStorage, backup: &Backup) -> Result<usize, E
     if running.is_some() {
         return refuse(format!("a cluster is still writing to generation {id}"));
     }
-    let (proof, mut count) = (Commanded::removal_of(layout), 0);
+    let (proof, mut count) = (OperatorRemoval::removal_of(layout), 0);
     for prefix in proof.prefixes() {
         for object in list(storage, &prefix).await? {
             storage.store().delete(&object.key, &proof).await?;

@@ -15,7 +15,7 @@ use crate::Error;
 
 /// A tiered partition according to the backup.
 #[derive(Clone, Copy)]
-pub(super) struct Tiered<'a> {
+pub(super) struct TieredPartition<'a> {
     pub topic: &'a str,
     pub id: TopicIdPartition,
     pub epoch: Epoch,
@@ -23,7 +23,7 @@ pub(super) struct Tiered<'a> {
     pub retention: RetentionBounds,
 }
 
-impl Tiered<'_> {
+impl TieredPartition<'_> {
     pub async fn read(
         self,
         storage: &RemoteStorage,

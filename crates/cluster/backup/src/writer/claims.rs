@@ -17,7 +17,7 @@ use milena_tiered::{RemoteStorage, StoreError};
 
 use crate::Error;
 use crate::layout::{Layout, list};
-use crate::proof::OwnSignal;
+use crate::proof::ControlObjectProof;
 
 /// The name of the file. It has the version, and a line with the name and the number of each claim.
 pub const CHECKPOINT: &str = "remote-backup-checkpoint";
@@ -152,7 +152,7 @@ impl Claims {
         let is_first = !self.listed.iter().any(|(process, _)| *process == own);
         let text = format!("{} {}\n", self.advance(own)?, image.provenance.offset);
         let key = layout.writers_dir() + &own.name();
-        OwnSignal::of(layout).write(storage, &key, text).await?;
+        ControlObjectProof::of(layout).write(storage, &key, text).await?;
         // Two processes that start together have both found nothing. Now at least one finds the other.
         if is_first && self.is_contested(storage, layout, image).await? {
             return Ok(None);

@@ -8,7 +8,7 @@ use milena_tiered::RemoteStorage;
 use crate::Error;
 use crate::blobs::{self, Heartbeat};
 use crate::layout::{Layout, VERSION_1, cluster_ids, copy_id, list};
-use crate::proof::OwnSignal;
+use crate::proof::ControlObjectProof;
 
 /// When a cluster begins a generation, its brokers write heartbeats of the previous one for at most this long.
 const CHANGEOVER_MS: i64 = 5_000;
@@ -66,7 +66,7 @@ impl Neighbors<'_> {
         let dir = layout.generations_dir();
         let mut others = self.announced(&dir).await?;
         if !others.contains(own) {
-            let (signal, key) = (OwnSignal::of(&layout), format!("{dir}{own}"));
+            let (signal, key) = (ControlObjectProof::of(&layout), format!("{dir}{own}"));
             signal.write(self.storage, &key, "\n".into()).await?;
         }
         others.retain(|other| other.id != own.id);

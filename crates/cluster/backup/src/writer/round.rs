@@ -11,7 +11,7 @@ use crate::layout::{Layout, Part, list};
 use crate::proof::Superseded;
 use crate::{Error, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
-const METADATA_BACKUPS_KEPT: usize = 10;
+const METADATA_BACKUPS_RETAINED: usize = 10;
 /// Bounds the work of one backup after a long time without deletions.
 const DELETIONS_MAX: usize = 100;
 
@@ -110,8 +110,8 @@ impl<H: Host> Round<'_, H> {
         let Some(proof) = self.supersede(&stored) else {
             return Ok(());
         };
-        older.truncate(older.len().saturating_sub(METADATA_BACKUPS_KEPT - 1));
-        for object in older.iter().take(METADATA_BACKUPS_KEPT) {
+        older.truncate(older.len().saturating_sub(METADATA_BACKUPS_RETAINED - 1));
+        for object in older.iter().take(METADATA_BACKUPS_RETAINED) {
             self.delete_removed_topics(&object.key, &proof).await?;
             proof.delete(self.storage, &object.key).await?;
         }

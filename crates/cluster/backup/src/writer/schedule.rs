@@ -36,7 +36,7 @@ struct Proposal {
 
 /// The state that ends with a generation, or when the cluster adopts another store.
 #[derive(Default)]
-struct Term {
+struct GenerationState {
     generation: Option<Generation>,
     store: Identity,
     proposal: Option<Proposal>,
@@ -57,7 +57,7 @@ struct Term {
 struct Schedule<H> {
     writer: Arc<Writer<H>>,
     claims: Claims,
-    term: Term,
+    term: GenerationState,
     /// When backups were enabled in this process.
     enabled_at: Option<Timestamp>,
 }
@@ -76,7 +76,7 @@ pub(super) fn run<H: Host>(writer: Arc<Writer<H>>) -> impl Future<Output = ()> {
     let mut schedule = Schedule {
         writer,
         claims,
-        term: Term::default(),
+        term: GenerationState::default(),
         enabled_at: None,
     };
     async move {
@@ -109,7 +109,7 @@ impl<H: Host> Schedule<H> {
         };
         let is_read_only = self.writer.host.is_read_only();
         let Some(settings) = self.writer.host.settings() else {
-            (self.term, self.enabled_at) = (Term::default(), None);
+            (self.term, self.enabled_at) = (GenerationState::default(), None);
             // A copy can be made writable between two ticks, and must then look for its original before it deletes.
             let reason = is_read_only.then_some(UNCHECKED);
             self.writer.suspend_deletions(reason);
@@ -118,10 +118,10 @@ impl<H: Host> Schedule<H> {
         let generation = Generation::of(&image);
         let store = self.writer.storage.gate().identity();
         if generation != self.term.generation || store != self.term.store {
-            self.term = Term {
+            self.term = GenerationState {
                 generation,
                 store,
-                ..Term::default()
+                ..GenerationState::default()
             };
         }
         // The broker reports a store that it may not write to.

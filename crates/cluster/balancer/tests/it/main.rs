@@ -5,7 +5,7 @@ mod synthetic;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_balancer::{
-    BrokerState, Cluster, DirLoad, Impossible, Load, Partition, Plan, Request, plan,
+    BrokerState, Cluster, DirLoad, PlanError, Load, Partition, Plan, Request, plan,
 };
 use milena_base::{BrokerId, Prng};
 use synthetic::{MIB, Shape};
@@ -381,9 +381,9 @@ fn a_partition_that_cannot_move_is_skipped_and_the_others_move() {
     assert!(matches!(
         Vec::from_iter(partial.skipped.values())[..],
         [
-            Impossible::NoLeader { .. },
-            Impossible::NoCapacity { .. },
-            Impossible::TooFewBrokers { .. }
+            PlanError::NoLeader { .. },
+            PlanError::NoCapacity { .. },
+            PlanError::TooFewBrokers { .. }
         ]
     ));
     assert_eq!(
@@ -437,15 +437,15 @@ fn an_impossible_request_names_its_obstacle() {
     let mut cluster = small_cluster(4, 3);
     assert_eq!(
         refusal(&cluster, drain(&[9])),
-        Impossible::UnknownBroker(BrokerId(9))
+        PlanError::UnknownBroker(BrokerId(9))
     );
     assert_eq!(
         refusal(&cluster, set_factor("absent", 2)),
-        Impossible::UnknownTopic("absent".into())
+        PlanError::UnknownTopic("absent".into())
     );
     assert!(matches!(
         refusal(&cluster, drain(&[0, 1])),
-        Impossible::TooFewBrokers {
+        PlanError::TooFewBrokers {
             needed: 3,
             available: 2,
             ..
@@ -453,22 +453,22 @@ fn an_impossible_request_names_its_obstacle() {
     ));
     assert!(matches!(
         refusal(&cluster, set_factor("topic-0", 0)),
-        Impossible::BelowMinInsyncReplicas { .. }
+        PlanError::BelowMinInsyncReplicas { .. }
     ));
     cluster.topics[0].min_insync_replicas = 2;
     assert!(matches!(
         refusal(&cluster, set_factor("topic-0", 1)),
-        Impossible::BelowMinInsyncReplicas { minimum: 2, .. }
+        PlanError::BelowMinInsyncReplicas { minimum: 2, .. }
     ));
     cluster.brokers[3].capacity_bytes = Some(MIB);
     assert!(matches!(
         refusal(&cluster, drain(&[0])),
-        Impossible::NoCapacity { .. }
+        PlanError::NoCapacity { .. }
     ));
     cluster.brokers[3].capacity_bytes = None;
     cluster.topics[0].partitions[0].leader = None;
     assert!(matches!(
         refusal(&cluster, drain(&[0])),
-        Impossible::NoLeader { partition: 0, .. }
+        PlanError::NoLeader { partition: 0, .. }
     ));
 }

@@ -26,17 +26,17 @@ pub struct Script {
 }
 
 /// The arguments of a command: `key=value` pairs and positional arguments.
-struct Words<'a> {
+struct Args<'a> {
     plain: Vec<&'a str>,
     keyed: BTreeMap<&'a str, &'a str>,
 }
 
-impl<'a> Words<'a> {
-    fn of(line: &'a str) -> Words<'a> {
+impl<'a> Args<'a> {
+    fn of(line: &'a str) -> Args<'a> {
         let words = line.split_whitespace();
         let (keyed, plain): (Vec<_>, Vec<_>) = words.partition(|w| w.contains('='));
         let keyed = keyed.into_iter().filter_map(|w| w.split_once('='));
-        Words {
+        Args {
             plain,
             keyed: keyed.collect(),
         }
@@ -136,7 +136,7 @@ impl Script {
     /// Carries out a command and returns its result.
     pub fn run_line(&mut self, line: &str) -> String {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
-        let words = Words::of(rest);
+        let words = Args::of(rest);
         match command {
             "restart-with" => {
                 let level = rest.split(' ').next().unwrap();
@@ -259,12 +259,12 @@ impl Script {
         id
     }
 
-    fn epoch(&self, words: &Words, broker: i32) -> i64 {
+    fn epoch(&self, words: &Args, broker: i32) -> i64 {
         let last = self.last_epoch.get(&broker).copied();
         words.number("epoch").or(last).unwrap_or(-1)
     }
 
-    fn register(&mut self, words: &Words) -> String {
+    fn register(&mut self, words: &Args) -> String {
         let broker_id: i32 = words.plain[0].parse().unwrap();
         let dirs = words.list("dirs").unwrap_or_default();
         let log_dirs = dirs.iter().map(|name| self.id(name)).collect();
@@ -313,7 +313,7 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    fn heartbeat(&mut self, words: &Words) -> String {
+    fn heartbeat(&mut self, words: &Args) -> String {
         let broker_id: i32 = words.plain[0].parse().unwrap();
         let end = self.harness.end.0;
         let offline = words.list("offline").unwrap_or_default();
@@ -339,7 +339,7 @@ impl Script {
         self.decision_text(&[fact], &decision)
     }
 
-    fn unregister(&mut self, words: &Words) -> String {
+    fn unregister(&mut self, words: &Args) -> String {
         let broker_id = words.plain[0].parse().unwrap();
         let decision = self.harness.send(UnregisterBrokerRequest { broker_id }, 0);
         let response: UnregisterBrokerResponse = response_of(decision.clone());
@@ -347,7 +347,7 @@ impl Script {
         self.decision_text(&[fact], &decision)
     }
 
-    fn register_controller(&mut self, words: &Words) -> String {
+    fn register_controller(&mut self, words: &Args) -> String {
         let request = ControllerRegistrationRequest {
             controller_id: words.plain[0].parse().unwrap(),
             incarnation_id: self.id(words.keyed.get("incarnation").unwrap_or(&"i1")),
@@ -359,7 +359,7 @@ impl Script {
         self.decision_text(&[fact], &decision)
     }
 
-    fn unregister_controller(&mut self, words: &Words) -> String {
+    fn unregister_controller(&mut self, words: &Args) -> String {
         let controller_id = words.plain[0].parse().unwrap();
         let decision = self
             .harness
@@ -369,7 +369,7 @@ impl Script {
         self.decision_text(&[fact], &decision)
     }
 
-    fn create(&mut self, words: &Words) -> String {
+    fn create(&mut self, words: &Args) -> String {
         use create_topics_request::*;
         let assigned = words.keyed.get("assign").map(|text| assignments(text));
         let assignments = assigned.into_iter().flatten().enumerate();
@@ -423,7 +423,7 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    fn delete(&mut self, words: &Words) -> String {
+    fn delete(&mut self, words: &Args) -> String {
         let mut topics = Vec::new();
         for word in &words.plain {
             let (name, topic_id) = match word.strip_prefix('@') {
@@ -457,7 +457,7 @@ impl Script {
         known.unwrap_or_else(|| self.id(name))
     }
 
-    fn partitions(&mut self, words: &Words) -> String {
+    fn partitions(&mut self, words: &Args) -> String {
         use create_partitions_request::*;
         let assigned = words.keyed.get("assign").map(|text| assignments(text));
         let assigned = assigned.map(|lists| {
@@ -491,7 +491,7 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    fn describe(&mut self, words: &Words) -> String {
+    fn describe(&mut self, words: &Args) -> String {
         let topic = self.harness.controller.image().topics.named(words.plain[0]);
         let mut out = String::new();
         for (id, p) in topic.into_iter().flat_map(|t| t.partitions.iter()) {
@@ -525,7 +525,7 @@ impl Script {
     }
 
     /// `topic:alpha key=value key-= key+=value key-=value`. A `key-=` without a value deletes the key.
-    fn alter_configs(&mut self, words: &Words) -> String {
+    fn alter_configs(&mut self, words: &Args) -> String {
         use incremental_alter_configs_request::*;
         let op = |(key, value): (&&str, &&str)| {
             let (name, op) = match key.as_bytes().last() {
@@ -565,7 +565,7 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    fn replace_configs(&mut self, words: &Words) -> String {
+    fn replace_configs(&mut self, words: &Args) -> String {
         use alter_configs_request::*;
         let (resource_type, resource_name) = Script::resource(words.plain[0]);
         let configs = words.keyed.iter().map(|(name, value)| AlterableConfig {
@@ -590,7 +590,7 @@ impl Script {
         )
     }
 
-    fn alter_partition(&mut self, words: &Words) -> String {
+    fn alter_partition(&mut self, words: &Args) -> String {
         use alter_partition_request::*;
         let (topic, index) = topic_partition(words.plain[0]);
         let topic_id = self.topic_id(topic);
@@ -641,7 +641,7 @@ impl Script {
     }
 
     /// `name=level` for each feature, and `safe`, `unsafe`, `validate` or `v1`.
-    fn features(&mut self, words: &Words) -> String {
+    fn features(&mut self, words: &Args) -> String {
         use update_features_request::FeatureUpdateKey;
         let upgrade_type = match () {
             () if words.has("safe") => 2,
@@ -674,7 +674,7 @@ impl Script {
 
     /// `t-0 1=5/1000 2=4/200..700`: the last leader epoch and the log end offset of each broker, optionally with the
     /// log start offset.
-    fn logs(&mut self, words: &Words) -> String {
+    fn logs(&mut self, words: &Args) -> String {
         let (topic, partition) = topic_partition(words.plain[0]);
         let id = TopicIdPartition::new(self.topic_id(topic), partition);
         for (broker, end) in &words.keyed {
@@ -691,7 +691,7 @@ impl Script {
         String::new()
     }
 
-    fn producer_ids(&mut self, words: &Words) -> String {
+    fn producer_ids(&mut self, words: &Args) -> String {
         let broker_id = words.number("broker").unwrap() as i32;
         let request = AllocateProducerIdsRequest {
             broker_id,

@@ -18,7 +18,7 @@ pub struct FeatureLevels {
 /// Parses `--feature name=level`.
 pub fn parse_feature(text: &str) -> Result<(String, i16), FormatError> {
     let wrong = || {
-        FormatError::Refused(format!(
+        FormatError::Rejected(format!(
             "Can't parse feature=level string {text}: expected a name, an equals sign and a 16-bit number."
         ))
     };
@@ -71,7 +71,7 @@ fn metadata_version(
         ),
         (Some(text), None) => MetadataVersion::parse(text).ok_or_else(|| {
             let known: Vec<&str> = MetadataVersion::production().map(|v| v.name()).collect();
-            FormatError::Refused(format!(
+            FormatError::Rejected(format!(
                 "Unknown metadata.version '{text}'. Supported metadata.version are: {}",
                 known.join(", ")
             ))

@@ -36,13 +36,13 @@ pub use voters::{parse_initial_controllers, standalone_voter};
 /// The reason why formatting failed. No directory has changed unless the message states otherwise.
 #[derive(Debug)]
 pub enum FormatError {
-    Refused(String),
+    Rejected(String),
     Fault(Fault),
 }
 
 impl FormatError {
     fn refuse<T>(reason: impl Into<String>) -> Result<T, FormatError> {
-        Err(FormatError::Refused(reason.into()))
+        Err(FormatError::Rejected(reason.into()))
     }
 }
 
@@ -55,7 +55,7 @@ impl From<Fault> for FormatError {
 impl fmt::Display for FormatError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            FormatError::Refused(reason) => f.write_str(reason),
+            FormatError::Rejected(reason) => f.write_str(reason),
             FormatError::Fault(fault) => fault.fmt(f),
         }
     }
@@ -198,7 +198,7 @@ pub fn format(
     let plan = plan(request, prng)?;
     let mut ensemble = Ensemble::load(&**disk, &request.directories())?;
     let verified = verify(&ensemble, Some(&request.cluster_id), Some(request.node));
-    verified.map_err(FormatError::Refused)?;
+    verified.map_err(FormatError::Rejected)?;
     let mut old = Vec::new();
     if request.old.is_some() {
         let of_old_broker = |(_, meta): &mut (PathBuf, MetaProperties)| meta.version == 0;
@@ -296,7 +296,7 @@ fn initial_voters(
         InitialControllers::Listed(text) => {
             parse_initial_controllers(text, &request.controller_listener)
                 .map(Some)
-                .map_err(FormatError::Refused)
+                .map_err(FormatError::Rejected)
         }
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn credential(
 }
 
 fn wrong(what: &str, value: &str) -> FormatError {
-    FormatError::Refused(format!("Failed to decode given {what}: {value}"))
+    FormatError::Rejected(format!("Failed to decode given {what}: {value}"))
 }
 
 fn split_mechanism(argument: &str) -> Result<(ScramMechanism, &str), FormatError> {

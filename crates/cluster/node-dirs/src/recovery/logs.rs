@@ -124,7 +124,7 @@ impl<'a> StoppedBroker<'a> {
             return refuse("this node is not a broker, so it has no partition logs");
         }
         let ensemble = Ensemble::load(disk, config.log_dirs())?;
-        verify(&ensemble, None, Some(config.node_id())).map_err(RecoveryError::Refused)?;
+        verify(&ensemble, None, Some(config.node_id())).map_err(RecoveryError::Rejected)?;
         if let Some(dir) = ensemble.empty.first() {
             return refuse(format!(
                 "{} has no meta.properties: mount it, or remove it from log.dirs",

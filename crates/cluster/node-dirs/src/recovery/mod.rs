@@ -43,7 +43,7 @@ const COPY_BYTES: u64 = 1 << 20;
 pub enum RecoveryError {
     /// The operator has to change something first.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     /// The disk failed, or the files are damaged.
     #[error("{0}")]
     Fault(Fault),
@@ -56,7 +56,7 @@ impl From<Fault> for RecoveryError {
 }
 
 fn refuse<T>(reason: impl Into<String>) -> Result<T, RecoveryError> {
-    Err(RecoveryError::Refused(reason.into()))
+    Err(RecoveryError::Rejected(reason.into()))
 }
 
 fn lock(disk: &dyn Disk, log_dir: &Path) -> Result<Box<dyn DirLock>, RecoveryError> {
@@ -97,7 +97,7 @@ impl Recovery {
         let log_dir = config.metadata_log_dir();
         let shown = log_dir.display();
         let ensemble = Ensemble::load(&*disk, &[log_dir.to_path_buf()])?;
-        verify(&ensemble, None, Some(config.node_id())).map_err(RecoveryError::Refused)?;
+        verify(&ensemble, None, Some(config.node_id())).map_err(RecoveryError::Rejected)?;
         let directory_id = ensemble.formatted.first().and_then(|(_, m)| m.directory_id);
         let (Some(cluster_id), Some(directory_id)) = (ensemble.cluster_id(), directory_id) else {
             return refuse(format!(

@@ -10,7 +10,7 @@ use milena_node_dirs::format::{InitialControllers, format};
 use milena_node_dirs::metadata_log::{
     MetadataLog, MetadataLogOptions, metadata_partition_dir, read_quorum_state,
 };
-use milena_raft::{NotAppended, OffsetAndEpoch, ReplicatedLog, Retention};
+use milena_raft::{AppendError, OffsetAndEpoch, ReplicatedLog, Retention};
 
 use crate::replica::{Replica, at, request};
 
@@ -185,7 +185,7 @@ fn a_full_disk_is_not_fatal() {
     sim.set_quota(Some(1));
     let big: Vec<Bytes> = (0..200).map(value).collect();
     let refused = replica.append(&big, at(1));
-    assert!(matches!(refused, Err(NotAppended::Full(_))), "{refused:?}");
+    assert!(matches!(refused, Err(AppendError::Full(_))), "{refused:?}");
     sim.set_quota(None);
     replica.append(&[value(1)], at(2)).unwrap();
     let values = replica.values();

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use milena_base::{Epoch, Prng, Timestamp};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{InitialControllers, format};
-use milena_raft::{Fault, NotAppended, Retention};
+use milena_raft::{Fault, AppendError, Retention};
 
 use crate::replica::{Replica, at, request};
 
@@ -57,7 +57,7 @@ fn formatting_survives_power_cuts() {
 
 /// The state that was acknowledged before the power cut.
 #[derive(Default)]
-struct Promised {
+struct Acknowledged {
     values: Vec<Bytes>,
     epochs: BTreeSet<Epoch>,
     /// Appended but perhaps not committed.
@@ -65,7 +65,7 @@ struct Promised {
 }
 
 /// Runs a node until the power cut causes the first error.
-fn live(sim: &SimDisk, promised: &mut Promised, clock: u64) -> Result<(), Fault> {
+fn live(sim: &SimDisk, promised: &mut Acknowledged, clock: u64) -> Result<(), Fault> {
     let disk = disk_of(sim);
     let mut replica = Replica::open(&disk, Path::new(DIR), 1500, at(clock))?;
     check(&replica, promised, sim);
@@ -76,7 +76,7 @@ fn live(sim: &SimDisk, promised: &mut Promised, clock: u64) -> Result<(), Fault>
         promised.last = Some(value.clone());
         match replica.append(std::slice::from_ref(&value), at(clock + round)) {
             Ok(at) => assert!(at.last < replica.committed, "appended, flushed, committed"),
-            Err(NotAppended::Fault(fault) | NotAppended::Full(fault)) => return Err(fault),
+            Err(AppendError::Fault(fault) | AppendError::Full(fault)) => return Err(fault),
             Err(other) => panic!("{other:?}"),
         }
         promised.values.push(value);
@@ -95,7 +95,7 @@ fn live(sim: &SimDisk, promised: &mut Promised, clock: u64) -> Result<(), Fault>
     Ok(())
 }
 
-fn check(replica: &Replica, promised: &mut Promised, sim: &SimDisk) {
+fn check(replica: &Replica, promised: &mut Acknowledged, sim: &SimDisk) {
     let mut values = replica.values();
     values.drain(..6);
     let kept = values.len() - promised.values.len();
@@ -124,13 +124,13 @@ fn a_running_node_survives_power_cuts() {
     format_it(&born, 1).unwrap();
     let whole = born.fork(1);
     let before = whole.mutations();
-    live(&whole, &mut Promised::default(), 0).unwrap();
+    live(&whole, &mut Acknowledged::default(), 0).unwrap();
     let changes = whole.mutations() - before;
     assert!(changes > 200, "{changes}");
     for point in 1..=changes {
         for outcome in 0..outcomes() {
             let sim = born.fork(point * 100 + outcome);
-            let mut promised = Promised::default();
+            let mut promised = Acknowledged::default();
             sim.crash_at(point);
             live(&sim, &mut promised, 0).unwrap_err();
             sim.power_cut();

@@ -13,7 +13,7 @@ use milena_node_dirs::metadata_log::{
     write_quorum_state,
 };
 use milena_raft::{
-    AppendedRecords, Effect, Endpoint, Event, Fault, NotAppended, Raft, RaftConfig, ReplicaKey,
+    AppendedRecords, Effect, Endpoint, Event, Fault, AppendError, Raft, RaftConfig, ReplicaKey,
     SnapshotId, Voter, VoterSet, walk,
 };
 
@@ -124,7 +124,7 @@ impl Replica {
         Ok(())
     }
 
-    pub fn append(&mut self, values: &[Bytes], now: Now) -> Result<AppendedRecords, NotAppended> {
+    pub fn append(&mut self, values: &[Bytes], now: Now) -> Result<AppendedRecords, AppendError> {
         let mut effects = Vec::new();
         let epoch = self.active.expect("a lone voter is active at once");
         let appended = self.raft.append(epoch, values, now, &mut effects)?;

@@ -35,9 +35,9 @@ use crate::voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 const KRAFT_VERSION: &str = "kraft.version";
 
 /// The error code and Kafka's message for a rejected request.
-type VoterRefusal = (ErrorCode, Option<String>);
+type VoterError = (ErrorCode, Option<String>);
 
-fn because(code: ErrorCode, reason: impl Into<String>) -> VoterRefusal {
+fn because(code: ErrorCode, reason: impl Into<String>) -> VoterError {
     (code, Some(reason.into()))
 }
 
@@ -81,7 +81,7 @@ impl Raft {
         }
     }
 
-    fn voter_to_add(&self, request: &AddRaftVoterRequest) -> Result<(Voter, Peer), VoterRefusal> {
+    fn voter_to_add(&self, request: &AddRaftVoterRequest) -> Result<(Voter, Peer), VoterError> {
         self.check_cluster_and_leader(request.cluster_id.as_deref())?;
         let key = ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id);
         if request.voter_id < 0 || key.directory.is_none() {
@@ -123,7 +123,7 @@ impl Raft {
         request: &AddRaftVoterRequest,
         key: ReplicaKey,
         now: Now,
-    ) -> Result<(), VoterRefusal> {
+    ) -> Result<(), VoterError> {
         let is_odd = self.control.voters().len() % 2 == 1;
         // A candidate repeats its request once in each fetch timeout.
         let window = 2 * self.config.fetch_timeout;
@@ -140,7 +140,7 @@ impl Raft {
     }
 
     /// Checks that the request is for this cluster, and that this node leads.
-    fn check_cluster_and_leader(&self, cluster: Option<&str>) -> Result<(), VoterRefusal> {
+    fn check_cluster_and_leader(&self, cluster: Option<&str>) -> Result<(), VoterError> {
         if let Err(code) = self.check_cluster(cluster) {
             let reason = format!(
                 "The given id \"{}\" doesn't match the cluster id \"{}\"",
@@ -156,7 +156,7 @@ impl Raft {
     }
 
     /// The voter set, if it can change now.
-    pub(super) fn changeable(&self, what: &str) -> Result<&VoterSet, VoterRefusal> {
+    pub(super) fn changeable(&self, what: &str) -> Result<&VoterSet, VoterError> {
         let late = |reason: String| because(ErrorCode::RequestTimedOut, reason);
         let Role::Leader(leader) = &self.role else {
             return Err((ErrorCode::NotLeaderOrFollower, None));
@@ -233,7 +233,7 @@ impl Raft {
         change: &VoterChange,
         response: &ApiVersionsResponse,
         now: Now,
-    ) -> Result<VoterSet, VoterRefusal> {
+    ) -> Result<VoterSet, VoterError> {
         let (Role::Leader(leader), ChangeKind::Add(voter)) = (&self.role, &change.kind) else {
             return Err((ErrorCode::UnknownServerError, None));
         };
@@ -310,7 +310,7 @@ impl Raft {
         Ok(())
     }
 
-    fn voters_without(&self, request: &RemoveRaftVoterRequest) -> Result<VoterSet, VoterRefusal> {
+    fn voters_without(&self, request: &RemoveRaftVoterRequest) -> Result<VoterSet, VoterError> {
         self.check_cluster_and_leader(request.cluster_id.as_deref())?;
         let key = ReplicaKey::new(BrokerId(request.voter_id), request.voter_directory_id);
         if request.voter_id < 0 || key.directory.is_none() {

@@ -45,7 +45,7 @@ pub struct AppendedRecords {
 
 /// Why no records were appended.
 #[derive(Debug)]
-pub enum NotAppended {
+pub enum AppendError {
     /// This node does not lead that epoch, or [`Effect::Active`] has not been emitted yet.
     NotLeader,
     /// The records do not fit into one batch ([`crate::BATCH_BYTES_MAX`]). Append them in parts.
@@ -56,19 +56,19 @@ pub enum NotAppended {
     Fault(Fault),
 }
 
-impl From<Fault> for NotAppended {
-    fn from(fault: Fault) -> NotAppended {
+impl From<Fault> for AppendError {
+    fn from(fault: Fault) -> AppendError {
         if fault.is_full() {
-            NotAppended::Full(fault)
+            AppendError::Full(fault)
         } else {
-            NotAppended::Fault(fault)
+            AppendError::Fault(fault)
         }
     }
 }
 
 /// Why no snapshot is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SnapshotRefused {
+pub enum SnapshotError {
     /// There is such a snapshot, or the log begins after it.
     NotNeeded,
     /// The snapshot would have records that are not committed, or its epoch is not that of the log.
@@ -236,15 +236,15 @@ impl Raft {
         values: &[Bytes],
         now: Now,
         out: &mut Vec<Effect>,
-    ) -> Result<AppendedRecords, NotAppended> {
+    ) -> Result<AppendedRecords, AppendError> {
         assert!(!values.is_empty(), "an empty batch has no offsets");
         let resigned = self.resign_if_overdue(now, out);
-        resigned.map_err(NotAppended::Fault)?;
+        resigned.map_err(AppendError::Fault)?;
         match &self.role {
             Role::Leader(leader) if leader.epoch == epoch && leader.active => {}
-            _ => return Err(NotAppended::NotLeader),
+            _ => return Err(AppendError::NotLeader),
         }
-        let batch = data_batch(values, now.wall).ok_or(NotAppended::TooLarge)?;
+        let batch = data_batch(values, now.wall).ok_or(AppendError::TooLarge)?;
         let (first, last) = self.log.append_as_leader(batch.build(), epoch, now)?;
         match self.config.append_linger {
             Duration::ZERO => self.after_append(now, out)?,
@@ -287,12 +287,12 @@ impl Raft {
         id: SnapshotId,
         last_contained_log_timestamp: Timestamp,
         now: Timestamp,
-    ) -> Result<SnapshotBuilder, SnapshotRefused> {
+    ) -> Result<SnapshotBuilder, SnapshotError> {
         if id.offset < self.log.start_offset() || self.log.snapshots().contains(&id) {
-            return Err(SnapshotRefused::NotNeeded);
+            return Err(SnapshotError::NotNeeded);
         }
         if self.high_watermark.is_none_or(|hw| id.offset > hw) {
-            return Err(SnapshotRefused::Invalid(format!(
+            return Err(SnapshotError::Invalid(format!(
                 "snapshot {id} would hold what is not committed"
             )));
         }
@@ -300,7 +300,7 @@ impl Raft {
         let before = self.log.end_offset_for_epoch(Epoch(id.epoch.0 - 1));
         if self.check_position(id.offset, id.epoch) != Position::Valid || before.offset >= id.offset
         {
-            return Err(SnapshotRefused::Invalid(format!(
+            return Err(SnapshotError::Invalid(format!(
                 "snapshot {id} has an epoch that the log does not have there"
             )));
         }

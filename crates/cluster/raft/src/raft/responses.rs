@@ -12,17 +12,17 @@ use crate::message::{Effect, METADATA_TOPIC, Peer, RaftResponse, CallError};
 use crate::role::Role;
 
 /// The leader and epoch fields of a response.
-struct Common {
+struct CommonFields {
     error: Option<ErrorCode>,
     epoch: Epoch,
     leader: Option<BrokerId>,
     endpoint: Option<Peer>,
 }
 
-impl Common {
-    fn new(error: i16, leader: i32, epoch: i32, endpoints: impl Iterator<Item = Peer>) -> Common {
+impl CommonFields {
+    fn new(error: i16, leader: i32, epoch: i32, endpoints: impl Iterator<Item = Peer>) -> CommonFields {
         let leader = (leader >= 0).then_some(BrokerId(leader));
-        Common {
+        CommonFields {
             error: ErrorCode::from_code(error),
             epoch: Epoch(epoch),
             leader,
@@ -138,11 +138,11 @@ impl Raft {
     /// Updates the leader and epoch from a response. Returns whether the rest of the response is still relevant.
     fn take_common(
         &mut self,
-        common: Common,
+        common: CommonFields,
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<bool, Fault> {
-        let Common {
+        let CommonFields {
             error,
             epoch,
             leader,
@@ -180,7 +180,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
-        let common = Common::new(
+        let common = CommonFields::new(
             partition.error_code,
             partition.leader_id,
             partition.leader_epoch,
@@ -211,7 +211,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
-        let common = Common::new(
+        let common = CommonFields::new(
             partition.error_code,
             partition.leader_id,
             partition.leader_epoch,
@@ -243,7 +243,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
-        let common = Common::new(
+        let common = CommonFields::new(
             partition.error_code,
             partition.leader_id,
             partition.leader_epoch,
@@ -278,7 +278,7 @@ impl Raft {
         let Some(partition) = partition.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
-        let common = Common::new(
+        let common = CommonFields::new(
             partition.error_code,
             partition.current_leader.leader_id,
             partition.current_leader.leader_epoch,
@@ -306,7 +306,7 @@ impl Raft {
         let Some(part) = part.filter(|_| response.error_code == 0) else {
             return Ok(false);
         };
-        let common = Common::new(
+        let common = CommonFields::new(
             part.error_code,
             part.current_leader.leader_id,
             part.current_leader.leader_epoch,

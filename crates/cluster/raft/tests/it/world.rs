@@ -27,7 +27,7 @@ struct Node {
     active: Option<Epoch>,
 }
 
-enum Mail {
+enum Message {
     Request {
         from: i32,
         correlation: u64,
@@ -46,7 +46,7 @@ pub struct World {
     /// The bootstrap servers.
     servers: Vec<i32>,
     dynamic: bool,
-    mail: BTreeMap<(Instant, u64), (i32, Mail)>,
+    mail: BTreeMap<(Instant, u64), (i32, Message)>,
     next: u64,
     /// Pending requests by token: the sender, its correlation id, and the receiver.
     pending: BTreeMap<u64, (i32, u64, i32)>,
@@ -297,7 +297,7 @@ impl World {
             self.send(
                 id,
                 requester,
-                Mail::Response {
+                Message::Response {
                     correlation,
                     result,
                 },
@@ -352,7 +352,7 @@ impl World {
                     self.send(
                         id,
                         node_at(&to),
-                        Mail::Request {
+                        Message::Request {
                             from: id,
                             correlation,
                             request,
@@ -435,17 +435,17 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: i32, to: i32, mail: Mail) {
+    fn send(&mut self, from: i32, to: i32, mail: Message) {
         self.next += 1;
         let at = Instant::from_millis(self.now) + LATENCY;
         if self.cut.contains(&(from, to)) {
-            if let Mail::Request { correlation, .. } = mail {
+            if let Message::Request { correlation, .. } = mail {
                 let result = Err(CallError::Unreachable);
                 self.mail.insert(
                     (at, self.next),
                     (
                         from,
-                        Mail::Response {
+                        Message::Response {
                             correlation,
                             result,
                         },
@@ -471,7 +471,7 @@ impl World {
         self.send(
             id,
             requester,
-            Mail::Response {
+            Message::Response {
                 correlation,
                 result,
             },
@@ -603,9 +603,9 @@ impl World {
         raft.is_some_and(|raft| raft.deadline().as_millis() < self.now)
     }
 
-    fn deliver(&mut self, to: i32, mail: Mail) {
+    fn deliver(&mut self, to: i32, mail: Message) {
         match mail {
-            Mail::Request {
+            Message::Request {
                 from,
                 correlation,
                 request,
@@ -620,7 +620,7 @@ impl World {
                     self.send(
                         to,
                         from,
-                        Mail::Response {
+                        Message::Response {
                             correlation,
                             result,
                         },
@@ -632,7 +632,7 @@ impl World {
                     return self.send(
                         to,
                         from,
-                        Mail::Response {
+                        Message::Response {
                             correlation,
                             result,
                         },
@@ -654,7 +654,7 @@ impl World {
                     },
                 );
             }
-            Mail::Response {
+            Message::Response {
                 correlation,
                 result,
             } => {

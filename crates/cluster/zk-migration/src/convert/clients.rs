@@ -10,7 +10,7 @@ use milena_protocol::client_quota_record::EntityData;
 use milena_protocol::{ClientQuotaRecord, Str, UserScramCredentialRecord};
 use milena_zookeeper::nodes::{ADDRESSES, CLIENTS, DEFAULT, USERS};
 
-use super::Findings;
+use super::Conversion;
 use super::configs::values;
 use super::tree::{OldNode, OldTree, not_understood};
 
@@ -30,8 +30,8 @@ pub(super) fn decoded(name: &str) -> Option<String> {
 /// A quota entity: types and names, where `None` is the default.
 type Entity = Vec<(&'static str, Option<String>)>;
 
-pub(super) fn take(tree: &OldTree, found: &mut Findings) {
-    let each = |folder: &str, kind: &'static str, of: &Entity, found: &mut Findings| {
+pub(super) fn take(tree: &OldTree, found: &mut Conversion) {
+    let each = |folder: &str, kind: &'static str, of: &Entity, found: &mut Conversion| {
         for (name, node) in tree.below(folder) {
             let taken = take_one(&format!("{folder}/{name}"), node, kind, name, of, found);
             found.or_stop(taken);
@@ -64,7 +64,7 @@ fn take_one(
     kind: &'static str,
     name: &str,
     of: &Entity,
-    found: &mut Findings,
+    found: &mut Conversion,
 ) -> Result<(), String> {
     let name = entity_name(path, name)?;
     let mut entity = of.clone();

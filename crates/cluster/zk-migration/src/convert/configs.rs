@@ -8,7 +8,7 @@ use milena_protocol::{ConfigRecord, MetadataRecord};
 use milena_zookeeper::nodes::{BROKER_CONFIGS, DEFAULT, TOPIC_CONFIGS, config_values};
 
 use super::tree::{OldNode, OldTree, not_understood};
-use super::{Findings, Options, password};
+use super::{Conversion, Options, password};
 
 /// Keys that have since been split in two.
 const RENAMED: [(&str, [&str; 2]); 2] = [
@@ -78,7 +78,7 @@ pub(super) fn take_topics(
     tree: &OldTree,
     topics: &BTreeSet<String>,
     options: &Options,
-    found: &mut Findings,
+    found: &mut Conversion,
 ) {
     for (name, node) in tree.below(TOPIC_CONFIGS) {
         // A deleted topic may have left its configs behind.
@@ -113,7 +113,7 @@ pub(super) fn take_topics(
     }
 }
 
-pub(super) fn take_brokers(tree: &OldTree, options: &Options, found: &mut Findings) {
+pub(super) fn take_brokers(tree: &OldTree, options: &Options, found: &mut Conversion) {
     for (name, node) in tree.below(BROKER_CONFIGS) {
         let path = format!("{BROKER_CONFIGS}/{name}");
         let values = values(&path, node);
@@ -138,7 +138,7 @@ fn broker_value(
     key: &str,
     value: String,
     options: &Options,
-    found: &mut Findings,
+    found: &mut Conversion,
 ) -> Option<String> {
     if known.is_sensitive() {
         let decoded = password::decode(&value, &options.password_secrets);

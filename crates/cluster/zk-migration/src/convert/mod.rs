@@ -84,13 +84,13 @@ pub struct OmittedData(BTreeMap<(String, &'static str), BTreeSet<String>>);
 
 /// The accumulated result of converting the tree.
 #[derive(Default)]
-struct Findings {
+struct Conversion {
     records: Vec<MetadataRecord>,
     left_out: OmittedData,
     stops: Vec<String>,
 }
 
-impl Findings {
+impl Conversion {
     fn leave_out(&mut self, what: &str, kind: &'static str, name: &str) {
         let of = self.left_out.0.entry((what.to_owned(), kind));
         of.or_default().insert(name.to_owned());
@@ -106,7 +106,7 @@ impl Findings {
 /// # Errors
 /// Everything that would be lost or wrong, each with its remedy.
 pub fn metadata(tree: &OldTree, options: &Options) -> Result<MigratedMetadata, Vec<String>> {
-    let mut found = Findings::default();
+    let mut found = Conversion::default();
     let id = tree.0.get(CLUSTER_ID);
     let id = id.and_then(|node| nodes::read_cluster_id(&node.data));
     let Some(cluster_id) = id else {

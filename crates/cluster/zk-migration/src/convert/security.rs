@@ -8,9 +8,9 @@ use serde_json::Value;
 use super::clients::decoded;
 use super::topics::hashed;
 use super::tree::{OldNode, OldTree, not_understood, parse};
-use super::{Findings, Options};
+use super::{Conversion, Options};
 
-pub(super) fn take_acls(tree: &OldTree, found: &mut Findings) {
+pub(super) fn take_acls(tree: &OldTree, found: &mut Conversion) {
     for (root, pattern) in [
         (LITERAL_ACLS, PatternType::Literal),
         (PREFIXED_ACLS, PatternType::Prefixed),
@@ -64,7 +64,7 @@ fn acls(
     acls.ok_or_else(|| not_understood(path))
 }
 
-pub(super) fn take_tokens(tree: &OldTree, options: &Options, found: &mut Findings) {
+pub(super) fn take_tokens(tree: &OldTree, options: &Options, found: &mut Conversion) {
     for (id, node) in tree.below(TOKENS) {
         let path = format!("{TOKENS}/{id}");
         let token = parse(&path, node).and_then(|value| {

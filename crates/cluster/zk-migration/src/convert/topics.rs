@@ -10,7 +10,7 @@ use milena_zookeeper::nodes::{BROKER_TOPICS, DELETIONS, REASSIGNMENTS};
 use serde_json::Value;
 
 use super::tree::{OldNode, OldTree, not_understood, parse, state_path};
-use super::{Findings, Options};
+use super::{Conversion, Options};
 
 /// Replicas by partition index.
 type Replicas = BTreeMap<i32, Vec<i32>>;
@@ -23,7 +23,7 @@ pub(super) fn take(
     tree: &OldTree,
     cluster_id: &str,
     options: &Options,
-    found: &mut Findings,
+    found: &mut Conversion,
 ) -> BTreeSet<String> {
     let reassignments = found.or_stop(read_reassignments(tree)).unwrap_or_default();
     let mut taken = BTreeSet::new();

@@ -45,7 +45,7 @@ impl fmt::Display for TreeReadError {
 impl OldTree {
     /// Reads the tree in a few rounds, each of which waits for ZooKeeper once.
     pub fn read(tree: &mut dyn Tree) -> Result<OldTree, TreeReadError> {
-        let mut reading = Reading {
+        let mut reading = TreeReader {
             tree,
             found: OldTree::default(),
         };
@@ -132,12 +132,12 @@ pub(super) fn state_path(topic: &str, partition: &str) -> String {
     format!("{BROKER_TOPICS}/{topic}/partitions/{partition}/state")
 }
 
-struct Reading<'a> {
+struct TreeReader<'a> {
     tree: &'a mut dyn Tree,
     found: OldTree,
 }
 
-impl Reading<'_> {
+impl TreeReader<'_> {
     /// Reads these znodes, skipping those that do not exist.
     fn get(&mut self, paths: Vec<String>) -> Result<(), TreeReadError> {
         let request = |path: &String| Request::Get {

@@ -71,7 +71,7 @@ fn fence(
             None => check_stopped(tree)?,
             Some((cluster, _)) if cluster.state == State::Formatted => return Ok(()),
             Some((cluster, _)) => {
-                return Err(MembershipError::Refused(format!(
+                return Err(MembershipError::Rejected(format!(
                     "a Milena node has already migrated cluster {} automatically. Start this node with its old \
                      properties file to join it",
                     cluster.id

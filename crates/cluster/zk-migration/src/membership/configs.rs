@@ -13,7 +13,7 @@ use crate::convert::key_of_today;
 
 /// The mirrored configs of a topic, a broker, or the broker defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShownConfigs {
+pub struct MirroredConfigs {
     scope: Scope,
     open: BTreeMap<Str, Str>,
     /// Password keys, which are not written to ZooKeeper.
@@ -21,9 +21,9 @@ pub struct ShownConfigs {
     may_go_back: bool,
 }
 
-impl ShownConfigs {
-    fn new(image: &Image, scope: Scope) -> ShownConfigs {
-        ShownConfigs {
+impl MirroredConfigs {
+    fn new(image: &Image, scope: Scope) -> MirroredConfigs {
+        MirroredConfigs {
             scope,
             open: BTreeMap::new(),
             secret: BTreeSet::new(),
@@ -63,7 +63,7 @@ fn text_of(values: &BTreeMap<String, String>) -> Vec<u8> {
 }
 
 /// Writes the config znodes of these topics. Every topic has one.
-pub fn write_topics(tree: &mut dyn Tree, configs: &[(&str, &ShownConfigs)]) -> Result<(), Code> {
+pub fn write_topics(tree: &mut dyn Tree, configs: &[(&str, &MirroredConfigs)]) -> Result<(), Code> {
     let path = |topic: &str| format!("{}/{topic}", nodes::TOPIC_CONFIGS);
     let look = configs.iter().map(|(topic, _)| Request::Get {
         path: path(topic),
@@ -82,20 +82,20 @@ pub fn write_topics(tree: &mut dyn Tree, configs: &[(&str, &ShownConfigs)]) -> R
     put_all(tree, &desired.iter().collect::<Vec<_>>())
 }
 
-pub fn of_topic(image: &Image, topic: &str) -> ShownConfigs {
+pub fn of_topic(image: &Image, topic: &str) -> MirroredConfigs {
     let values = image.configs.get(&ConfigResource::topic(topic));
-    ShownConfigs {
+    MirroredConfigs {
         open: values.into_iter().collect(),
-        ..ShownConfigs::new(image, Scope::Topic)
+        ..MirroredConfigs::new(image, Scope::Topic)
     }
 }
 
 /// The broker configs by znode path.
-pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
+pub fn of_brokers(image: &Image) -> BTreeMap<String, MirroredConfigs> {
     let resources = image.configs.iter();
     let resources = resources.filter(|(resource, _)| resource.kind == ConfigResource::BROKER);
     let configs = resources.map(|(resource, values)| {
-        let mut configs = ShownConfigs::new(image, Scope::Broker);
+        let mut configs = MirroredConfigs::new(image, Scope::Broker);
         for (key, value) in values
             .iter()
             .filter(|(key, _)| **key != *MIGRATION_UNFINISHED)
@@ -120,13 +120,13 @@ pub fn of_brokers(image: &Image) -> BTreeMap<String, ShownConfigs> {
 pub fn write_brokers(
     tree: &mut dyn Tree,
     image: &Image,
-    before: &mut Option<BTreeMap<String, ShownConfigs>>,
+    before: &mut Option<BTreeMap<String, MirroredConfigs>>,
 ) -> Result<(), Code> {
     let now = of_brokers(image);
     if before.as_ref() == Some(&now) {
         return Ok(());
     }
-    let nothing = ShownConfigs::new(image, Scope::Broker);
+    let nothing = MirroredConfigs::new(image, Scope::Broker);
     let listed: Vec<String> = match before {
         Some(before) => before.keys().cloned().collect(),
         None => {

@@ -63,10 +63,10 @@ pub enum MembershipError {
     /// ZooKeeper did not respond, or returned an unexpected error.
     ZooKeeper(Code),
     /// A temporary condition. The caller should retry.
-    Waits(String),
+    Retriable(String),
     /// The cluster's only node has shut down cleanly and may restart.
-    Left(String),
-    Refused(String),
+    OnlyNodeStopped(String),
+    Rejected(String),
 }
 
 impl From<Code> for MembershipError {
@@ -79,15 +79,15 @@ impl fmt::Display for MembershipError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             MembershipError::ZooKeeper(code) => code.fmt(f),
-            MembershipError::Waits(reason)
-            | MembershipError::Left(reason)
-            | MembershipError::Refused(reason) => f.write_str(reason),
+            MembershipError::Retriable(reason)
+            | MembershipError::OnlyNodeStopped(reason)
+            | MembershipError::Rejected(reason) => f.write_str(reason),
         }
     }
 }
 
 pub(super) fn busy() -> MembershipError {
-    MembershipError::Waits("its tree keeps being modified concurrently".into())
+    MembershipError::Retriable("its tree keeps being modified concurrently".into())
 }
 
 /// Founds a cluster or joins the existing one. A generated node id is kept for the next attempt.
@@ -107,7 +107,7 @@ pub fn enter(
                 return join(tree, newcomer, cluster);
             }
         } else if let Some(id) = old_cluster(tree)? {
-            return Err(MembershipError::Waits(format!(
+            return Err(MembershipError::Retriable(format!(
                 "it belongs to a cluster of Apache Kafka{id}, and this node has no data of that cluster. Start \
                  Milena on the directories of its brokers first. To create a new cluster alongside it, use a \
                  separate path, as in zookeeper.connect=HOST:2181/milena"
@@ -136,7 +136,7 @@ pub(super) fn read_cluster(tree: &mut dyn Tree) -> Result<Option<(Cluster, i32)>
         return Ok(None);
     };
     let cluster = Cluster::read(&data);
-    let unread = || MembershipError::Refused(format!("{} there can't be read", nodes::CLUSTER));
+    let unread = || MembershipError::Rejected(format!("{} there can't be read", nodes::CLUSTER));
     Ok(Some((cluster.ok_or_else(unread)?, stat.version)))
 }
 
@@ -211,12 +211,12 @@ pub(super) fn join(
     let id = &cluster.id;
     if cluster.state == State::Founding {
         let founder = cluster.founder_id;
-        return Err(MembershipError::Waits(format!(
+        return Err(MembershipError::Retriable(format!(
             "broker {founder} is creating cluster {id} there and is not ready"
         )));
     }
     if cluster.state == State::Formatted {
-        return Err(MembershipError::Refused(format!(
+        return Err(MembershipError::Rejected(format!(
             "cluster {id} was taken over by kafka-storage.sh format --from-zookeeper, so its nodes start without ZooKeeper. \
              Format this one in the same way"
         )));
@@ -226,8 +226,8 @@ pub(super) fn join(
         let reason =
             format!("it belongs to cluster {id}, and none of that cluster's nodes is running");
         return Err(match cluster.state {
-            State::Left => MembershipError::Left(reason),
-            _ => MembershipError::Waits(format!(
+            State::Left => MembershipError::OnlyNodeStopped(reason),
+            _ => MembershipError::Retriable(format!(
                 "{reason}. If their disks are lost, set zookeeper.forget.cluster={id} to create a new cluster"
             )),
         });
@@ -271,7 +271,7 @@ fn generate_id(
             return Ok(node);
         }
     }
-    Err(MembershipError::Refused(
+    Err(MembershipError::Rejected(
         "there is no unused broker id above reserved.broker.max.id: set broker.id".into(),
     ))
 }
@@ -352,7 +352,7 @@ impl Member {
                         && cluster.founder != self.running.identity =>
                 {
                     let founder = cluster.founder_id;
-                    return Err(MembershipError::Waits(format!(
+                    return Err(MembershipError::Retriable(format!(
                         "broker {founder} is migrating the cluster"
                     )));
                 }
@@ -367,7 +367,7 @@ impl Member {
     }
 
     fn is_elsewhere(&self, other: &str) -> MembershipError {
-        MembershipError::Refused(format!(
+        MembershipError::Rejected(format!(
             "it belongs to {other}, and this node's disk to cluster {}. Set zookeeper.connect to that cluster's \
              ZooKeeper and path. An unused path also works, as in HOST:2181/again, because the disk has all \
              required metadata",
@@ -404,7 +404,7 @@ impl Member {
         ] {
             requests.push(match tree.get(path)? {
                 Some((_, stat)) if stat.owner != 0 => {
-                    return Err(MembershipError::Waits(
+                    return Err(MembershipError::Retriable(
                         "an Apache Kafka controller is still registered".into(),
                     ));
                 }
@@ -443,7 +443,7 @@ impl Member {
         }
         if let Some(other) = earlier.filter(|other| other.identity != self.running.identity) {
             let (node, host, port) = (self.node, other.host, other.port);
-            return Err(MembershipError::Waits(format!(
+            return Err(MembershipError::Retriable(format!(
                 "another node, at {host}:{port}, runs as broker {node}: each node needs a unique broker.id"
             )));
         }

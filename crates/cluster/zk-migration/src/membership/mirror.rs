@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use milena_zookeeper::nodes::{self, Replicas};
 use milena_zookeeper::{ANY_VERSION, Response, Code, Mode, Request, Tree};
 
-use super::configs::{ShownConfigs, of_topic, write_brokers, write_topics};
+use super::configs::{MirroredConfigs, of_topic, write_brokers, write_topics};
 
 /// Limits on the requests and bytes of one transaction. ZooKeeper accepts messages of up to 1 MiB.
 const REQUESTS_MAX: usize = 200;
@@ -21,17 +21,17 @@ const TOPICS_MAX: usize = 100;
 type Nodes = Vec<(String, Option<Vec<u8>>)>;
 
 /// A topic as it was last written.
-struct Shown {
+struct MirroredTopic {
     topic: Arc<Topic>,
-    config: ShownConfigs,
+    config: MirroredConfigs,
     nodes: Nodes,
 }
 
 /// The state that was last written to ZooKeeper.
 #[derive(Default)]
 pub struct Mirror {
-    topics: BTreeMap<Str, Shown>,
-    brokers: Option<BTreeMap<String, ShownConfigs>>,
+    topics: BTreeMap<Str, MirroredTopic>,
+    brokers: Option<BTreeMap<String, MirroredConfigs>>,
     /// Whether the tree was scanned for znodes that do not belong to the cluster.
     is_compared: bool,
 }
@@ -81,7 +81,7 @@ impl Mirror {
                 self.write_batch(tree, piece)?;
                 return Ok(true);
             }
-            piece.push(Shown {
+            piece.push(MirroredTopic {
                 topic: topic.clone(),
                 config,
                 nodes: topic_nodes(topic, image.provenance.epoch.0),
@@ -92,7 +92,7 @@ impl Mirror {
     }
 
     /// Writes the changes to these topics.
-    fn write_batch(&mut self, tree: &mut dyn Tree, piece: Vec<Shown>) -> Result<(), Code> {
+    fn write_batch(&mut self, tree: &mut dyn Tree, piece: Vec<MirroredTopic>) -> Result<(), Code> {
         let mut changed = Vec::new();
         let mut configs = Vec::new();
         for shown in &piece {

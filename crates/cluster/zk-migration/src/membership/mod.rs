@@ -18,6 +18,6 @@ mod way_back;
 pub use by_hand::{cluster_id, format_by_hand};
 pub use entry::{Addresses, Member, MembershipError};
 pub use storage::NodeStorage;
-pub use register::{NextSync, OwnListener, Register, RunningNode};
+pub use register::{NextSync, NodeListener, Registration, RunningNode};
 pub use takeover::{look, running};
 pub use way_back::{note_returned, write_final_metadata};

@@ -17,7 +17,7 @@ use super::entry::{Addresses, Member, MembershipError, NewNode, read_cluster};
 use super::storage::{NodeStorage, refused};
 use super::takeover::{check_cluster, check_stopped, enter, give_back, look};
 use crate::convert::Options;
-use crate::properties::Place;
+use crate::properties::NodeSettings;
 
 /// The lock file of an old broker's log directory.
 const LOCK: &str = ".lock";
@@ -57,7 +57,7 @@ impl NodeStorage {
             // An old broker may have started before the fence was in place.
             check_stopped(tree)?;
             let found = look(tree, &cluster_id, &options);
-            if matches!(found, Err(MembershipError::Refused(_))) {
+            if matches!(found, Err(MembershipError::Rejected(_))) {
                 give_back(tree)?;
             }
             let found = found?;
@@ -83,7 +83,7 @@ impl NodeStorage {
             self.disk.lock(&dir.join(LOCK)).map_err(|error| {
                 let dir = dir.display();
                 match error.kind() {
-                    std::io::ErrorKind::WouldBlock => MembershipError::Waits(format!(
+                    std::io::ErrorKind::WouldBlock => MembershipError::Retriable(format!(
                         "{dir} is in use by another process: stop the old broker"
                     )),
                     _ => refused(format!("{dir}: {error}")),
@@ -99,7 +99,7 @@ impl NodeStorage {
 
     /// The migration options from the old broker's properties file.
     fn old_options(&self, now: Now) -> Result<Options, String> {
-        let properties = self.start.node_properties(&Place::default());
+        let properties = self.start.node_properties(&NodeSettings::default());
         let config = NodeConfig::from_properties(&properties);
         let (config, _) = config.map_err(|error| error.to_string())?;
         let secrets = self.start.password_secrets.clone();

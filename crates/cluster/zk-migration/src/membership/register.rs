@@ -16,14 +16,14 @@ use super::mirror::{Mirror, put};
 use super::used_ids;
 use super::way_back::raise_epoch;
 
-/// The node that a [`Register`] keeps in ZooKeeper.
+/// The node that a [`Registration`] keeps in ZooKeeper.
 pub trait RunningNode: Send {
     /// The published metadata.
     fn image(&self) -> Arc<Image>;
     fn broker_epoch(&self) -> i64;
     fn active_controller(&self) -> i32;
     /// All listeners, in the order of `listeners`.
-    fn listeners(&self) -> Vec<OwnListener>;
+    fn listeners(&self) -> Vec<NodeListener>;
     fn inter_broker_listener(&self) -> &str;
     /// Gives the node the addresses of the running controllers.
     fn set_controllers(&self, controllers: Addresses);
@@ -31,7 +31,7 @@ pub trait RunningNode: Send {
 
 /// A listener of a [`RunningNode`].
 #[derive(Clone, Debug)]
-pub struct OwnListener {
+pub struct NodeListener {
     pub name: String,
     /// False for a controller listener.
     pub is_broker: bool,
@@ -39,17 +39,17 @@ pub struct OwnListener {
     pub advertised_port: u16,
 }
 
-/// When [`Register::visit`] should be called next.
+/// When [`Registration::visit`] should be called next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextSync {
-    AtOnce,
+    Immediately,
     /// This broker is about to serve.
     Soon,
     Later,
 }
 
 /// The ZooKeeper registration of a running node.
-pub struct Register {
+pub struct Registration {
     node: Box<dyn RunningNode>,
     member: Member,
     /// The ZooKeeper session in which the state below was written.
@@ -64,9 +64,9 @@ pub struct Register {
     has_logged_duplicate: bool,
 }
 
-impl Register {
-    pub fn new(node: Box<dyn RunningNode>, member: Member) -> Register {
-        Register {
+impl Registration {
+    pub fn new(node: Box<dyn RunningNode>, member: Member) -> Registration {
+        Registration {
             node,
             member,
             session: 0,
@@ -81,7 +81,7 @@ impl Register {
     ///
     /// # Errors
     ///
-    /// [`MembershipError::Refused`] if the tree belongs to another cluster, in which case this node must stop. All
+    /// [`MembershipError::Rejected`] if the tree belongs to another cluster, in which case this node must stop. All
     /// other errors are retriable.
     pub fn visit(&mut self, tree: &mut dyn Tree, now: Now) -> Result<NextSync, MembershipError> {
         let view = &self.node;
@@ -208,7 +208,7 @@ impl Register {
         }
         let mirror = self.mirror.get_or_insert_default();
         if mirror.step(tree, &image, has_changed)? {
-            Ok(NextSync::AtOnce)
+            Ok(NextSync::Immediately)
         } else {
             Ok(NextSync::Later)
         }

@@ -18,7 +18,7 @@ use super::entry::{Addresses, JoinResult, Member, MembershipError, NewNode, ente
 use super::own::LocalState;
 use super::takeover::cluster_of;
 use crate::convert::{self, MigratedMetadata};
-use crate::properties::{Place, ZooKeeperStart};
+use crate::properties::{NodeSettings, ZooKeeperStart};
 
 /// The directories and identity of a node that starts with `zookeeper.connect`.
 pub struct NodeStorage {
@@ -36,7 +36,7 @@ pub struct NodeStorage {
 }
 
 pub(super) fn refused(reason: impl std::fmt::Display) -> MembershipError {
-    MembershipError::Refused(reason.to_string())
+    MembershipError::Rejected(reason.to_string())
 }
 
 impl NodeStorage {
@@ -49,7 +49,7 @@ impl NodeStorage {
         prng: &mut Prng,
     ) -> Result<NodeStorage, String> {
         // Report configuration errors before contacting ZooKeeper.
-        let config = start.node_properties(&Place::default());
+        let config = start.node_properties(&NodeSettings::default());
         let config = NodeConfig::from_properties(&config).map_err(|error| error.to_string())?;
         let (dirs, metadata_dir) = (config.0.log_dirs(), config.0.metadata_log_dir());
         let own = LocalState::read(&*disk, metadata_dir).map_err(|error| error.to_string())?;
@@ -211,7 +211,7 @@ impl NodeStorage {
         let others = member
             .appear(tree, now.wall.0)
             .map_err(|error| match error {
-                MembershipError::Refused(reason) => MembershipError::Waits(reason),
+                MembershipError::Rejected(reason) => MembershipError::Retriable(reason),
                 other => other,
             })?;
         self.own.founding = None;
@@ -277,7 +277,7 @@ impl NodeStorage {
         member: &Member,
         controllers: &Addresses,
     ) -> Result<(NodeConfig, Vec<Warning>), ConfigError> {
-        let place = Place {
+        let place = NodeSettings {
             node: member.node,
             host: self.host.clone(),
             controller_port: self.own.controller_port,

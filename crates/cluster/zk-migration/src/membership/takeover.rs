@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use milena_config::OWN_MIGRATION;
+use milena_config::KAFKA_MIGRATION_ERROR;
 use milena_disk::Disk;
 use milena_log::names::DirectoryKind;
 use milena_node_dirs::format::Ensemble;
@@ -27,7 +27,7 @@ impl From<TreeReadError> for MembershipError {
         if unread.code.is_retriable() {
             MembershipError::ZooKeeper(unread.code)
         } else {
-            MembershipError::Refused(unread.to_string())
+            MembershipError::Rejected(unread.to_string())
         }
     }
 }
@@ -41,7 +41,7 @@ pub fn look(
     check_cluster(tree, cluster_id)?;
     check_migration(tree)?;
     let old = OldTree::read(tree)?;
-    metadata(&old, options).map_err(|stops| MembershipError::Refused(stops.join("; ")))
+    metadata(&old, options).map_err(|stops| MembershipError::Rejected(stops.join("; ")))
 }
 
 /// The id of the cluster that these directories belong to. Before Kafka 2.4 it was stored only in ZooKeeper. In that
@@ -56,9 +56,9 @@ pub(super) fn cluster_of(
         return Ok(id.to_owned());
     }
     let id = read_cluster_id(tree)?;
-    let id = id.ok_or_else(|| MembershipError::Refused("it knows of no cluster".into()))?;
+    let id = id.ok_or_else(|| MembershipError::Rejected("it knows of no cluster".into()))?;
     let here = ensemble.partitions(disk, DirectoryKind::Current);
-    let here = here.map_err(|fault| MembershipError::Refused(fault.to_string()))?;
+    let here = here.map_err(|fault| MembershipError::Rejected(fault.to_string()))?;
     let here = here.into_iter().map(|dir| dir.partition.topic);
     // Internal topics exist in every cluster, so they prove nothing.
     let here: BTreeSet<String> = here.filter(|topic| !topic.starts_with("__")).collect();
@@ -67,7 +67,7 @@ pub(super) fn cluster_of(
     if unknown.len() * 2 <= here.len() {
         return Ok(id);
     }
-    Err(MembershipError::Refused(format!(
+    Err(MembershipError::Rejected(format!(
         "its cluster {id} lacks {} of the {} topics on this disk, for example {}. Nothing was changed. Set \
          zookeeper.connect to the old broker's ZooKeeper and path; if these topics were deleted, add the line \
          cluster.id={id} to meta.properties",
@@ -84,7 +84,7 @@ pub(super) fn check_cluster(tree: &mut dyn Tree, cluster_id: &str) -> Result<(),
         Some(other) => format!("it belongs to cluster {other}"),
         None => "it knows of no cluster".to_owned(),
     };
-    Err(MembershipError::Refused(format!(
+    Err(MembershipError::Rejected(format!(
         "{reason}, and the data here belongs to cluster {cluster_id}. Nothing was changed. Set zookeeper.connect to \
          the ZooKeeper and path that its brokers used; if ZooKeeper has lost its data, restore that first"
     )))
@@ -98,7 +98,7 @@ fn check_migration(tree: &mut dyn Tree) -> Result<(), MembershipError> {
     let leads = tree.get(nodes::CONTROLLER)?;
     let leads = leads.is_some_and(|(data, _)| nodes::is_kraft_controller(&data));
     if begun || leads {
-        Err(MembershipError::Refused(OWN_MIGRATION.to_owned()))
+        Err(MembershipError::Rejected(KAFKA_MIGRATION_ERROR.to_owned()))
     } else {
         Ok(())
     }
@@ -127,7 +127,7 @@ pub(super) fn check_stopped(tree: &mut dyn Tree) -> Result<(), MembershipError> 
         1 => ("runs", "it"),
         _ => ("run", "them"),
     };
-    Err(MembershipError::Waits(format!(
+    Err(MembershipError::Retriable(format!(
         "{} still {verb} Apache Kafka: stop {them}. A killed broker is unregistered when its session expires",
         named.join(", ")
     )))

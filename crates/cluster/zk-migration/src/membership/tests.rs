@@ -10,7 +10,7 @@ use milena_base::{Now, Prng};
 use milena_config::Properties;
 use milena_disk::{Disk, SimDisk};
 use milena_zookeeper::nodes;
-use milena_zookeeper::simulated::{Shared, Visitor, ZooKeeper};
+use milena_zookeeper::simulated::{Shared, SimClient, ZooKeeper};
 use milena_zookeeper::{Response, Code, Mode, Request, Tree};
 
 use super::{Member, MembershipError, NodeStorage, used_ids};
@@ -56,8 +56,8 @@ impl Machine {
         tree: &mut dyn Tree,
         replaces_left: bool,
     ) -> Result<Member, MembershipError> {
-        let mut storage = self.storage().map_err(MembershipError::Refused)?;
-        if let Some(member) = storage.member().map_err(MembershipError::Refused)? {
+        let mut storage = self.storage().map_err(MembershipError::Rejected)?;
+        if let Some(member) = storage.member().map_err(MembershipError::Rejected)? {
             member.appear(tree, 0)?;
             return Ok(member);
         }
@@ -77,7 +77,7 @@ impl Machine {
     fn run(&self, zookeeper: &Shared) -> Member {
         let mut last = None;
         for _ in 0..5 {
-            match self.boot(&mut Visitor::new(zookeeper)) {
+            match self.boot(&mut SimClient::new(zookeeper)) {
                 Ok(member) => return member,
                 Err(reason) => last = Some(reason),
             }
@@ -87,13 +87,13 @@ impl Machine {
 }
 
 /// A process that crashes at its `nth` request, either before sending it or before the response arrives.
-struct Dying {
-    visitor: Visitor,
+struct CrashingClient {
+    visitor: SimClient,
     nth: u32,
     is_carried_out: bool,
 }
 
-impl Tree for Dying {
+impl Tree for CrashingClient {
     fn call(&mut self, request: Request) -> Result<Response, Code> {
         if self.visitor.request_count() < self.nth {
             return self.visitor.call(request);
@@ -138,7 +138,7 @@ fn the_first_node_founds_the_cluster_and_the_others_join() {
 /// The number of requests and disk writes needed to found a cluster.
 fn effort() -> (u32, u64) {
     let (zookeeper, machine) = (zookeeper(), Machine::new(1));
-    let mut visitor = Visitor::new(&zookeeper);
+    let mut visitor = SimClient::new(&zookeeper);
     machine.boot(&mut visitor).expect("nothing is in its way");
     (visitor.request_count(), machine.disk.mutations())
 }
@@ -154,7 +154,7 @@ fn all_agree(zookeeper: &Shared, first: &Machine, comes_back_first: bool, what: 
     // One node may have to wait for the other.
     let mut members = Vec::new();
     for _ in 0..3 {
-        let boot = |machine: &Machine| machine.boot(&mut Visitor::new(zookeeper));
+        let boot = |machine: &Machine| machine.boot(&mut SimClient::new(zookeeper));
         members = order.map(boot).into_iter().collect();
         if members.iter().all(Result::is_ok) {
             break;
@@ -177,8 +177,8 @@ fn founding_survives_a_crash_at_each_request() {
             [(false, false), (false, true), (true, false), (true, true)]
         {
             let (zookeeper, first) = (zookeeper(), Machine::new(1));
-            let mut dying = Dying {
-                visitor: Visitor::new(&zookeeper),
+            let mut dying = CrashingClient {
+                visitor: SimClient::new(&zookeeper),
                 nth,
                 is_carried_out,
             };
@@ -204,7 +204,7 @@ fn founding_survives_a_power_cut_at_each_write() {
         for comes_back_first in [false, true] {
             let (zookeeper, first) = (zookeeper(), Machine::new(1));
             first.disk.crash_at(nth);
-            let mut visitor = Visitor::new(&zookeeper);
+            let mut visitor = SimClient::new(&zookeeper);
             assert!(first.boot(&mut visitor).is_err(), "{nth} of {changes}");
             first.disk.power_cut();
             zookeeper.borrow_mut().end_session(visitor.session());
@@ -224,17 +224,17 @@ fn another_node_may_start_between_any_two_requests() {
         let before = move |sent: u32, zookeeper: &Shared| {
             if sent == nth && kept.borrow().is_none() {
                 // The other node's session stays open.
-                let mut visitor = Visitor::new(zookeeper);
+                let mut visitor = SimClient::new(zookeeper);
                 let _ = other.boot(&mut visitor);
                 *kept.borrow_mut() = Some(visitor);
             }
             Ok(())
         };
         let first = Machine::new(1);
-        let mut visitor = Visitor::with(&zookeeper, Box::new(before));
+        let mut visitor = SimClient::with(&zookeeper, Box::new(before));
         let booted = first.boot(&mut visitor);
         assert!(
-            !matches!(booted, Err(MembershipError::Refused(_))),
+            !matches!(booted, Err(MembershipError::Rejected(_))),
             "{nth}: {booted:?}"
         );
         let members = [first.run(&zookeeper), second.run(&zookeeper)];
@@ -251,8 +251,8 @@ fn a_node_of_another_cluster_is_rejected() {
     let (first, stranger) = (Machine::new(1), Machine::new(2));
     let known = first.run(&here).cluster_id;
     let other = stranger.run(&elsewhere).cluster_id;
-    let refused = stranger.boot(&mut Visitor::new(&here));
-    let Err(MembershipError::Refused(reason)) = refused else {
+    let refused = stranger.boot(&mut SimClient::new(&here));
+    let Err(MembershipError::Rejected(reason)) = refused else {
         panic!("{refused:?}");
     };
     assert!(reason.contains(&known) && reason.contains(&other), "{reason}");
@@ -260,7 +260,7 @@ fn a_node_of_another_cluster_is_rejected() {
     // An existing member restores the znodes after ZooKeeper has lost its data.
     here.borrow_mut().forget();
     assert_eq!(first.run(&here).cluster_id, known);
-    used_ids::add(&mut Visitor::new(&here), &BTreeSet::from([1001])).expect("it is written");
+    used_ids::add(&mut SimClient::new(&here), &BTreeSet::from([1001])).expect("it is written");
     assert_eq!(Machine::new(3).run(&here).cluster_id, known);
 }
 
@@ -272,9 +272,9 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     zookeeper.borrow_mut().forget();
     machines[1].run(&zookeeper);
     let newcomer = Machine::new(4);
-    let early = newcomer.boot(&mut Visitor::new(&zookeeper));
+    let early = newcomer.boot(&mut SimClient::new(&zookeeper));
     assert!(
-        matches!(&early, Err(MembershipError::Waits(reason)) if reason.contains("list of broker ids")),
+        matches!(&early, Err(MembershipError::Retriable(reason)) if reason.contains("list of broker ids")),
         "{early:?}"
     );
     let with_id = Machine {
@@ -282,7 +282,7 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
         ..Machine::new(5)
     };
     assert_eq!(with_id.run(&zookeeper).node, 1004);
-    let mut visitor = Visitor::new(&zookeeper);
+    let mut visitor = SimClient::new(&zookeeper);
     used_ids::add(&mut visitor, &BTreeSet::from(ids)).expect("it is written");
     // A node with older metadata removes no id.
     used_ids::add(&mut visitor, &BTreeSet::from([7, 1002])).expect("it is written");
@@ -293,14 +293,14 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
 #[test]
 fn an_apache_kafka_tree_is_not_modified() {
     let zookeeper = zookeeper();
-    let mut old = Visitor::new(&zookeeper);
+    let mut old = SimClient::new(&zookeeper);
     old.make("/cluster").expect("it is made");
     let id = Some(nodes::cluster_id("264ArAIOSASfhPoEOzGEVA"));
     old.create(nodes::CLUSTER_ID, id, Mode::Persistent)
         .expect("it is made");
     let before = zookeeper.borrow().listed();
-    let waits = Machine::new(1).boot(&mut Visitor::new(&zookeeper));
-    let Err(MembershipError::Waits(reason)) = waits else {
+    let waits = Machine::new(1).boot(&mut SimClient::new(&zookeeper));
+    let Err(MembershipError::Retriable(reason)) = waits else {
         panic!("{waits:?}");
     };
     assert!(reason.contains("264ArAIOSASfhPoEOzGEVA"), "{reason}");
@@ -315,11 +315,11 @@ fn node_ids_are_unique() {
         ..Machine::new(seed)
     };
     let first = with_id(1);
-    let mut visitor = Visitor::new(&zookeeper);
+    let mut visitor = SimClient::new(&zookeeper);
     assert_eq!(first.boot(&mut visitor).expect("it founds").node, 7);
-    let refused = with_id(2).boot(&mut Visitor::new(&zookeeper));
+    let refused = with_id(2).boot(&mut SimClient::new(&zookeeper));
     assert!(
-        matches!(&refused, Err(MembershipError::Waits(reason)) if reason.contains("broker.id")),
+        matches!(&refused, Err(MembershipError::Retriable(reason)) if reason.contains("broker.id")),
         "{refused:?}"
     );
     // A restarted node replaces the registration of its previous session.
@@ -330,14 +330,14 @@ fn node_ids_are_unique() {
 #[test]
 fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
     let zookeeper = zookeeper();
-    let mut visitor = Visitor::new(&zookeeper);
+    let mut visitor = SimClient::new(&zookeeper);
     let lost = Machine::new(1).boot(&mut visitor).expect("it founds");
     zookeeper.borrow_mut().end_session(visitor.session());
     let newcomer = Machine::new(2);
-    let waits = newcomer.boot(&mut Visitor::new(&zookeeper));
+    let waits = newcomer.boot(&mut SimClient::new(&zookeeper));
     let remedy = format!("zookeeper.forget.cluster={}", lost.cluster_id);
     assert!(
-        matches!(&waits, Err(MembershipError::Waits(reason)) if reason.contains(&remedy)),
+        matches!(&waits, Err(MembershipError::Retriable(reason)) if reason.contains(&remedy)),
         "{waits:?}"
     );
     let newcomer = Machine {
@@ -358,25 +358,25 @@ fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
 fn a_stopped_cluster_is_replaced_after_a_timeout() {
     let zookeeper = zookeeper();
     let first = Machine::new(1);
-    let mut visitor = Visitor::new(&zookeeper);
+    let mut visitor = SimClient::new(&zookeeper);
     let left = first.boot(&mut visitor).expect("it founds");
     left.leave(&mut visitor).expect("it is told");
     zookeeper.borrow_mut().end_session(visitor.session());
     let second = Machine::new(2);
-    let early = second.boot(&mut Visitor::new(&zookeeper));
-    assert!(matches!(early, Err(MembershipError::Left(_))), "{early:?}");
+    let early = second.boot(&mut SimClient::new(&zookeeper));
+    assert!(matches!(early, Err(MembershipError::OnlyNodeStopped(_))), "{early:?}");
     // The original node can restart at any time.
-    let mut visitor = Visitor::new(&zookeeper);
+    let mut visitor = SimClient::new(&zookeeper);
     assert_eq!(
         first.boot(&mut visitor).expect("it is its own").cluster_id,
         left.cluster_id
     );
-    let joins = second.boot_after(&mut Visitor::new(&zookeeper), true);
+    let joins = second.boot_after(&mut SimClient::new(&zookeeper), true);
     assert_eq!(joins.expect("it runs").cluster_id, left.cluster_id);
     left.leave(&mut visitor).expect("it is told");
     zookeeper.borrow_mut().end_all_sessions();
-    let third = Machine::new(3).boot_after(&mut Visitor::new(&zookeeper), true);
+    let third = Machine::new(3).boot_after(&mut SimClient::new(&zookeeper), true);
     assert_ne!(third.expect("it founds").cluster_id, left.cluster_id);
-    let late = first.boot(&mut Visitor::new(&zookeeper));
-    assert!(matches!(late, Err(MembershipError::Refused(_))), "{late:?}");
+    let late = first.boot(&mut SimClient::new(&zookeeper));
+    assert!(matches!(late, Err(MembershipError::Rejected(_))), "{late:?}");
 }

@@ -14,11 +14,11 @@ use super::entry::{MembershipError, TRIES_MAX, busy, create, decided, set};
 /// The ids that a new node must not get.
 ///
 /// # Errors
-/// [`MembershipError::Waits`] while a lost tree is being restored.
+/// [`MembershipError::Retriable`] while a lost tree is being restored.
 pub(super) fn read(tree: &mut dyn Tree) -> Result<BTreeSet<i32>, MembershipError> {
     let mut ids = match tree.get(nodes::USED_IDS)? {
         Some((data, _)) => nodes::read_used_ids(&data).ok_or_else(|| {
-            MembershipError::Waits(
+            MembershipError::Retriable(
                 "it has lost its data, and no running broker has restored the list of broker ids yet. Start the \
                  cluster's other nodes, or set an unused broker.id"
                     .into(),

@@ -53,7 +53,7 @@ impl TreeMetadata {
 }
 
 fn no_metadata_error() -> MembershipError {
-    MembershipError::Refused(
+    MembershipError::Rejected(
         "this node has no metadata to write back to ZooKeeper: start the rollback on a node that has run in the \
          cluster".into(),
     )
@@ -70,13 +70,13 @@ pub fn write_final_metadata(
 ) -> Result<(), MembershipError> {
     check_cluster(tree, cluster_id)?;
     if read_cluster(tree)?.is_none() {
-        return Err(MembershipError::Refused(
+        return Err(MembershipError::Rejected(
             "it has no record of this cluster's migration to Milena".into(),
         ));
     }
     let running = tree.children(nodes::RUNNING, false)?;
     if !running.is_empty() {
-        return Err(MembershipError::Waits(format!(
+        return Err(MembershipError::Retriable(format!(
             "Milena nodes are still running: {}. Stop them all first. A killed node is unregistered when its \
              session expires",
             running.join(", ")

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use milena_config::{
-    CONTAINERS, ConfigError, Problem, Properties, Secret, Warning, ZooKeeperGuard,
+    CONTAINERS, ConfigError, Problem, Properties, Secret, Warning, ZooKeeperSecurity,
     refused_zookeeper_keys,
 };
 
@@ -78,7 +78,7 @@ pub struct ZooKeeperStart {
     /// The values of [`ADD_SCRAM`]: the first users of a new cluster.
     pub scram_users: Vec<Secret>,
     /// `zookeeper.ssl.*`, `zookeeper.set.acl`.
-    pub guard: ZooKeeperGuard,
+    pub guard: ZooKeeperSecurity,
     /// `zookeeper.controller.port`. If `None`, the node chooses a port.
     pub controller_port: Option<u16>,
     /// The ports of each other broker that is known on this machine.
@@ -95,7 +95,7 @@ impl std::fmt::Debug for ZooKeeperStart {
 
 /// The settings that a ZooKeeper-mode properties file does not contain.
 #[derive(Clone, Debug, Default)]
-pub struct Place {
+pub struct NodeSettings {
     pub node: i32,
     /// The address by which other nodes reach this one, unless its listeners name one.
     pub host: String,
@@ -181,7 +181,7 @@ impl ZooKeeperStart {
                 .filter_map(|key| set(key).map(|secret| Secret::new(secret.trim())))
                 .collect(),
             scram_users: scram_users(properties),
-            guard: ZooKeeperGuard::of(properties),
+            guard: ZooKeeperSecurity::of(properties),
             controller_port: (port > 0).then_some(port),
             neighbours: BTreeSet::new(),
             keys,
@@ -233,7 +233,7 @@ impl ZooKeeperStart {
     }
 
     /// The properties of the equivalent KRaft node.
-    pub fn node_properties(&self, place: &Place) -> Properties {
+    pub fn node_properties(&self, place: &NodeSettings) -> Properties {
         let mut keys = self.keys.clone();
         let listeners = self.listeners();
         let takes = |name: &str| listeners.split(',').any(|l| named(l, name));
@@ -467,8 +467,8 @@ mod tests {
         read.unwrap().expect("it names a ZooKeeper")
     }
 
-    fn place() -> Place {
-        Place {
+    fn place() -> NodeSettings {
+        NodeSettings {
             node: 1001,
             host: "172.18.0.3".into(),
             controller_port: 9093,

@@ -260,24 +260,24 @@ impl ZooKeeper {
 pub type Shared = Rc<RefCell<ZooKeeper>>;
 
 /// A hook that runs before each request. It returns an error to simulate a crash of the node.
-pub type Before = Box<dyn FnMut(u32, &Shared) -> Result<(), Code>>;
+pub type BeforeRequest = Box<dyn FnMut(u32, &Shared) -> Result<(), Code>>;
 
 /// A node's client of a shared ZooKeeper.
-pub struct Visitor {
+pub struct SimClient {
     zookeeper: Shared,
     session: i64,
     request_count: u32,
-    before: Before,
+    before: BeforeRequest,
 }
 
-impl Visitor {
-    pub fn new(zookeeper: &Shared) -> Visitor {
-        Visitor::with(zookeeper, Box::new(|_, _| Ok(())))
+impl SimClient {
+    pub fn new(zookeeper: &Shared) -> SimClient {
+        SimClient::with(zookeeper, Box::new(|_, _| Ok(())))
     }
 
     /// `before` receives the number of requests so far.
-    pub fn with(zookeeper: &Shared, before: Before) -> Visitor {
-        Visitor {
+    pub fn with(zookeeper: &Shared, before: BeforeRequest) -> SimClient {
+        SimClient {
             session: zookeeper.borrow_mut().begin_session(),
             zookeeper: zookeeper.clone(),
             request_count: 0,
@@ -290,7 +290,7 @@ impl Visitor {
     }
 }
 
-impl Tree for Visitor {
+impl Tree for SimClient {
     fn call(&mut self, request: Request) -> Result<Response, Code> {
         (self.before)(self.request_count, &self.zookeeper)?;
         self.request_count += 1;

@@ -42,7 +42,7 @@ fn no_request_is_sent_before_authentication() {
     session.connected(now);
     assert_eq!(all(&mut session).len(), 1, "its greeting");
     session.received(&greeting(), now);
-    assert_eq!(all(&mut session), [Action::Prove("zoo".into(), None)]);
+    assert_eq!(all(&mut session), [Action::Authenticate("zoo".into(), None)]);
     session.prove(Some(b"who?"), now);
     assert_eq!(
         all(&mut session),
@@ -54,11 +54,11 @@ fn no_request_is_sent_before_authentication() {
     session.received(&response(1, 0, &[0, 0, 0, 2, b'o', b'k']), now);
     assert_eq!(
         all(&mut session),
-        [Action::Prove("zoo".into(), Some(b"ok".to_vec()))]
+        [Action::Authenticate("zoo".into(), Some(b"ok".to_vec()))]
     );
     assert!(!session.is_open());
     session.prove(None, now);
-    let [Action::Began, Action::Write(create)] = &all(&mut session)[..] else {
+    let [Action::Started, Action::Write(create)] = &all(&mut session)[..] else {
         panic!("the request goes out now");
     };
     let has = |text: &[u8]| create.windows(text.len()).any(|part| part == text);

@@ -167,7 +167,7 @@ fn a_session_survives_a_disconnect_but_not_its_timeout() {
     let made = pair.call(&mut zookeeper, create("/mine", Mode::Ephemeral));
     assert!(made.is_ok());
     let (first, began) = (pair.session.id(), std::mem::take(&mut pair.seen));
-    assert_eq!(began, [Action::Began]);
+    assert_eq!(began, [Action::Started]);
     // A request in flight is completed when the connection closes.
     pair.session
         .call(7, create("/lost", Mode::Persistent), pair.now);
@@ -183,7 +183,7 @@ fn a_session_survives_a_disconnect_but_not_its_timeout() {
     pair.session.ended(pair.now);
     pair.now += Duration::from_secs(1);
     pair.settle(&mut zookeeper);
-    assert_eq!(pair.seen, [Action::Began]);
+    assert_eq!(pair.seen, [Action::Started]);
     assert_ne!(pair.session.id(), first);
 }
 
@@ -199,7 +199,7 @@ fn a_server_that_has_lost_its_data_starts_a_new_session() {
         pair.now += Duration::from_secs(1);
         pair.settle(&mut empty);
     }
-    assert_eq!(pair.seen, [Action::Began]);
+    assert_eq!(pair.seen, [Action::Started]);
 }
 
 #[test]

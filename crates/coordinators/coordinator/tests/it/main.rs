@@ -18,22 +18,22 @@ const SHARD: i32 = 3;
 
 /// An effect that can be compared.
 #[derive(Debug, PartialEq)]
-enum Seen {
+enum TestEffect {
     Response(u64, ToyResponse),
     Append(Epoch, Batch),
     Load(Epoch),
-    Ended(u64, ErrorCode),
+    TransactionEnded(u64, ErrorCode),
 }
 
-struct Bench {
+struct Harness {
     dispatcher: Dispatcher<Toy, u64>,
     last_request: u64,
     now_ms: u64,
 }
 
-impl Bench {
-    fn new() -> Bench {
-        Bench {
+impl Harness {
+    fn new() -> Harness {
+        Harness {
             dispatcher: Dispatcher::new((), 50, Prng::new(1)),
             last_request: 0,
             now_ms: 0,
@@ -41,8 +41,8 @@ impl Bench {
     }
 
     /// Elected and loaded, with an empty log.
-    fn active() -> Bench {
-        let mut bench = Bench::new();
+    fn active() -> Harness {
+        let mut bench = Harness::new();
         bench.step(elected(1));
         bench.step(loaded(1, 0, 0));
         bench
@@ -52,38 +52,38 @@ impl Bench {
         Now::from_millis(self.now_ms, self.now_ms as i64)
     }
 
-    fn step(&mut self, event: Event) -> Vec<Seen> {
+    fn step(&mut self, event: Event) -> Vec<TestEffect> {
         self.dispatcher.step(event, self.now());
         self.seen()
     }
 
-    fn dispatch(&mut self, operation: ToyOperation) -> (u64, Vec<Seen>) {
+    fn dispatch(&mut self, operation: ToyOperation) -> (u64, Vec<TestEffect>) {
         self.last_request += 1;
         self.dispatcher.dispatch(self.last_request, SHARD, operation, self.now());
         (self.last_request, self.seen())
     }
 
-    fn seen(&mut self) -> Vec<Seen> {
+    fn seen(&mut self) -> Vec<TestEffect> {
         let effects = std::iter::from_fn(|| self.dispatcher.poll());
         let seen = effects.map(|effect| match effect {
             Effect::Respond { to, response } => response_effect(to, response),
             Effect::LargeResponse { to, response } => response_effect(to, response.make()),
-            Effect::Append { epoch, batch, .. } => Seen::Append(epoch, batch),
-            Effect::Load { epoch, .. } => Seen::Load(epoch),
-            Effect::TransactionEnded { to, error } => Seen::Ended(to, error),
+            Effect::Append { epoch, batch, .. } => TestEffect::Append(epoch, batch),
+            Effect::Load { epoch, .. } => TestEffect::Load(epoch),
+            Effect::TransactionEnded { to, error } => TestEffect::TransactionEnded(to, error),
             Effect::Task(never) => match never {},
         });
         seen.collect()
     }
 
-    fn appended(&mut self, base: i64) -> Vec<Seen> {
+    fn appended(&mut self, base: i64) -> Vec<TestEffect> {
         self.step(Event::Appended {
             shard: SHARD,
             result: Ok(Offset(base)),
         })
     }
 
-    fn committed(&mut self, offset: i64) -> Vec<Seen> {
+    fn committed(&mut self, offset: i64) -> Vec<TestEffect> {
         self.step(Event::HighWatermark {
             shard: SHARD,
             offset: Offset(offset),
@@ -110,18 +110,18 @@ fn loaded(epoch: i32, log_end: i64, high_watermark: i64) -> Event {
     }
 }
 
-fn response_effect(to: u64, response: Box<dyn Response>) -> Seen {
+fn response_effect(to: u64, response: Box<dyn Response>) -> TestEffect {
     let response: Box<dyn Any> = response;
-    Seen::Response(to, *response.downcast().expect("a toy's answer"))
+    TestEffect::Response(to, *response.downcast().expect("a toy's answer"))
 }
 
-fn reply(to: u64, response: ToyResponse) -> Seen {
-    Seen::Response(to, response)
+fn reply(to: u64, response: ToyResponse) -> TestEffect {
+    TestEffect::Response(to, response)
 }
 
-fn puts(epoch: i32, pairs: &[(&str, i64)]) -> Seen {
+fn puts(epoch: i32, pairs: &[(&str, i64)]) -> TestEffect {
     let records = pairs.iter().map(|(key, value)| toy::record(key, *value));
-    Seen::Append(Epoch(epoch), Batch::Records(records.collect()))
+    TestEffect::Append(Epoch(epoch), Batch::Records(records.collect()))
 }
 
 fn at(offset: i64, key: &str, value: i64) -> LoadedRecord {
@@ -134,7 +134,7 @@ fn at(offset: i64, key: &str, value: i64) -> LoadedRecord {
 
 #[test]
 fn an_append_that_commits_immediately_is_visible_immediately() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     for value in 1..4 {
         let (put, out) = bench.dispatch(ToyOperation::Put("a", value));
         assert_eq!(out, [puts(1, &[("a", value)])]);
@@ -155,14 +155,14 @@ fn an_append_that_commits_immediately_is_visible_immediately() {
 
 #[test]
 fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let (put, out) = bench.dispatch(ToyOperation::Put("a", 1));
     assert_eq!(out, [puts(1, &[("a", 1)])]);
     assert_eq!(bench.appended(0), []);
     let (get, out) = bench.dispatch(ToyOperation::Get("a"));
     assert_eq!(out, [reply(get, ToyResponse::Value(None))]);
     // A write without records waits for those before it.
-    let (newest, out) = bench.dispatch(ToyOperation::Newest("a"));
+    let (newest, out) = bench.dispatch(ToyOperation::GetUncommitted("a"));
     assert_eq!(out, []);
     assert_eq!(bench.committed(0), []);
     let out = bench.committed(1);
@@ -179,7 +179,7 @@ fn a_response_waits_for_the_high_watermark_and_reads_see_committed_state() {
 
 #[test]
 fn requests_are_queued_during_an_append() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let (first, _) = bench.dispatch(ToyOperation::Put("a", 1));
     let (second, out) = bench.dispatch(ToyOperation::Add("a", 5));
     assert_eq!(out, []);
@@ -194,9 +194,9 @@ fn requests_are_queued_during_an_append() {
 
 #[test]
 fn a_refused_append_changes_nothing() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let (put, _) = bench.dispatch(ToyOperation::Put("a", 1));
-    let (get, _) = bench.dispatch(ToyOperation::Newest("a"));
+    let (get, _) = bench.dispatch(ToyOperation::GetUncommitted("a"));
     let result = Err(ErrorCode::NotLeaderOrFollower);
     let out = bench.step(Event::Appended {
         shard: SHARD,
@@ -207,7 +207,7 @@ fn a_refused_append_changes_nothing() {
     assert_eq!(out, [reply(put, failed), reply(get, ToyResponse::Value(None))]);
     // An unexpected append result is ignored.
     assert_eq!(bench.appended(7), []);
-    let (put, out) = bench.dispatch(ToyOperation::Unwritable);
+    let (put, out) = bench.dispatch(ToyOperation::PutUnencodable);
     assert_eq!(
         out,
         [reply(put, ToyResponse::Failed(ErrorCode::UnknownServerError))]
@@ -216,7 +216,7 @@ fn a_refused_append_changes_nothing() {
 
 #[test]
 fn non_atomic_records_are_split_into_batches() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let pairs = [
         ("aaaaaaaaaaaaaaaaaaaa", 1),
         ("bbbbbbbbbbbbbbbbbbbb", 2),
@@ -236,7 +236,7 @@ fn non_atomic_records_are_split_into_batches() {
 
 #[test]
 fn the_follow_up_action_runs_before_the_next_request() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let (put, _) = bench.dispatch(ToyOperation::PutThenAdd("a", 1));
     bench.appended(0);
     let (add, _) = bench.dispatch(ToyOperation::Put("b", 1));
@@ -267,7 +267,7 @@ fn the_follow_up_action_runs_before_the_next_request() {
 
 #[test]
 fn follow_up_actions_run_in_order_and_before_queued_requests() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     for (offset, key) in [(0, "a"), (1, "b")] {
         bench.dispatch(ToyOperation::PutThenAdd(key, 1));
         bench.appended(offset);
@@ -282,10 +282,10 @@ fn follow_up_actions_run_in_order_and_before_queued_requests() {
 
 #[test]
 fn responses_time_out_and_timers_fire() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let (put, _) = bench.dispatch(ToyOperation::Put("a", 1));
     bench.appended(0);
-    let (_, out) = bench.dispatch(ToyOperation::Alarm(7000));
+    let (_, out) = bench.dispatch(ToyOperation::SetTimer(7000));
     assert_eq!(out, []);
     assert_eq!(
         bench.dispatcher.next_deadline(),
@@ -314,10 +314,10 @@ fn responses_time_out_and_timers_fire() {
 
 #[test]
 fn all_pending_requests_fail_when_the_shard_is_unloaded() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let (parked, _) = bench.dispatch(ToyOperation::Put("a", 1));
     bench.appended(0);
-    let (kept, _) = bench.dispatch(ToyOperation::Keep);
+    let (kept, _) = bench.dispatch(ToyOperation::Defer);
     let (appending, _) = bench.dispatch(ToyOperation::Put("b", 1));
     let (queued, _) = bench.dispatch(ToyOperation::Get("a"));
     // An event from an older epoch is ignored.
@@ -349,8 +349,8 @@ fn all_pending_requests_fail_when_the_shard_is_unloaded() {
 
 #[test]
 fn a_shard_is_loaded_once_and_by_its_own_epoch() {
-    let mut bench = Bench::new();
-    let load = |epoch| Seen::Load(Epoch(epoch));
+    let mut bench = Harness::new();
+    let load = |epoch| TestEffect::Load(Epoch(epoch));
     assert_eq!(bench.step(elected(4)), [load(4)]);
     assert_eq!(bench.step(elected(4)), []);
     let (early, out) = bench.dispatch(ToyOperation::Get("a"));
@@ -373,7 +373,7 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
         let (get, out) = bench.dispatch(ToyOperation::Get(key));
         assert_eq!(out, [reply(get, ToyResponse::Value(value))], "{key}");
     }
-    let (newest, out) = bench.dispatch(ToyOperation::Newest("a"));
+    let (newest, out) = bench.dispatch(ToyOperation::GetUncommitted("a"));
     assert_eq!(out, []);
     assert_eq!(bench.committed(4), [reply(newest, ToyResponse::Value(Some(9)))]);
     // Remaining leader in a new epoch changes only the epoch of appends.
@@ -384,7 +384,7 @@ fn a_shard_is_loaded_once_and_by_its_own_epoch() {
 
 #[test]
 fn a_shard_that_fails_to_load_is_not_served() {
-    let mut bench = Bench::new();
+    let mut bench = Harness::new();
     bench.step(elected(1));
     let broken = KeyValue {
         key: vec![0xff].into(),
@@ -419,7 +419,7 @@ fn a_shard_that_fails_to_load_is_not_served() {
 
 #[test]
 fn a_response_combines_several_shards_in_request_order() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     let now = bench.now();
     let join = |parts: Vec<ToyResponse>| {
         let values = parts.iter().map(|part| match part {
@@ -450,7 +450,7 @@ fn a_response_combines_several_shards_in_request_order() {
 
 #[test]
 fn a_notification_produces_no_response() {
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     bench.dispatcher.notify_all(&ToyOperation::Put("a", 1), bench.now());
     assert_eq!(bench.seen(), [puts(1, &[("a", 1)])]);
     bench.appended(0);
@@ -467,17 +467,17 @@ fn a_transaction_marker_is_queued_and_reported_when_committed() {
         committed: true,
         transaction_version: 2,
     };
-    let mut bench = Bench::active();
+    let mut bench = Harness::active();
     bench.dispatch(ToyOperation::Put("a", 1));
     bench.dispatcher.end_transaction(70, SHARD, marker, bench.now());
     assert_eq!(bench.seen(), []);
-    let end = Seen::Append(Epoch(1), Batch::Marker(marker));
+    let end = TestEffect::Append(Epoch(1), Batch::Marker(marker));
     assert_eq!(bench.appended(0), [end]);
     assert_eq!(bench.appended(1), []);
     let out = bench.committed(2);
-    assert_eq!(out.last(), Some(&Seen::Ended(70, ErrorCode::None)));
+    assert_eq!(out.last(), Some(&TestEffect::TransactionEnded(70, ErrorCode::None)));
     bench.dispatcher.end_transaction(71, 9, marker, bench.now());
-    assert_eq!(bench.seen(), [Seen::Ended(71, ErrorCode::NotCoordinator)]);
+    assert_eq!(bench.seen(), [TestEffect::TransactionEnded(71, ErrorCode::NotCoordinator)]);
 }
 
 #[test]
@@ -506,7 +506,7 @@ fn records_round_trip_through_batches() {
 
 #[test]
 fn a_failed_load_is_repeated_in_the_same_epoch() {
-    let mut bench = Bench::new();
+    let mut bench = Harness::new();
     bench.step(elected(1));
     bench.step(Event::Loaded {
         shard: SHARD,
@@ -514,7 +514,7 @@ fn a_failed_load_is_repeated_in_the_same_epoch() {
         result: Err("the log is not open".into()),
     });
     assert_eq!(bench.step(elected(0)), []);
-    assert_eq!(bench.step(elected(1)), [Seen::Load(Epoch(1))]);
+    assert_eq!(bench.step(elected(1)), [TestEffect::Load(Epoch(1))]);
     bench.step(loaded(1, 0, 0));
     assert_eq!(bench.step(elected(1)), []);
 }

@@ -25,11 +25,11 @@ pub enum ToyOperation {
     Add(&'static str, i64),
     PutAll(Vec<(&'static str, i64)>, bool),
     PutThenAdd(&'static str, i64),
-    Unwritable,
+    PutUnencodable,
     Get(&'static str),
-    Newest(&'static str),
-    Alarm(u64),
-    Keep,
+    GetUncommitted(&'static str),
+    SetTimer(u64),
+    Defer,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,21 +86,21 @@ impl ShardOperation<Toy> for ToyOperation {
                 if divisible { write.divisible() } else { write }
             }
             ToyOperation::PutThenAdd(key, value) => Write::new(vec![put(key, value)]).after(key.to_string()),
-            ToyOperation::Unwritable => Write::new(vec![put("unwritable", 0)]),
+            ToyOperation::PutUnencodable => Write::new(vec![put("unwritable", 0)]),
             ToyOperation::Get(key) => {
                 let value = context.committed(shard).get(key).copied();
                 context.reply(ticket, ToyResponse::Value(value));
                 return None;
             }
-            ToyOperation::Newest(key) => {
+            ToyOperation::GetUncommitted(key) => {
                 let value = ToyResponse::Value(shard.numbers.get(key).copied());
                 return Some(Write::new(Vec::new()).respond(ticket, value));
             }
-            ToyOperation::Alarm(at) => {
+            ToyOperation::SetTimer(at) => {
                 context.schedule("alarm", milena_base::Instant::from_millis(at));
                 return None;
             }
-            ToyOperation::Keep => {
+            ToyOperation::Defer => {
                 shard.kept.push(ticket);
                 return None;
             }
@@ -117,7 +117,7 @@ impl Shard for Toy {
     type Shared = ();
     type Record = Put;
     type Timer = &'static str;
-    type After = String;
+    type FollowUp = String;
     type Task = Infallible;
     type Snapshot = BTreeMap<String, i64>;
 

@@ -12,14 +12,14 @@ use milena_protocol::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
 use milena_protocol::{
-    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, Failable, Refuse,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, Failable, ErrorResponse,
 };
 
 use super::GroupCoordinator;
-use super::share_offsets::{self, ChangesOffsets};
+use super::share_offsets::{self, OffsetChangeRequest};
 use crate::kind::{GroupKind, Refusal};
 use crate::record::NamedPartitions;
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{StateCallback, with_initializing};
 use crate::topics::Topics;
 use crate::context::StateOperation;
@@ -34,7 +34,7 @@ impl Request<GroupShard> for AlterShareGroupOffsetsRequest {
     }
 }
 
-impl ChangesOffsets for AlterShareGroupOffsetsRequest {
+impl OffsetChangeRequest for AlterShareGroupOffsetsRequest {
     fn group_id(&self) -> &str {
         &self.group_id
     }
@@ -84,7 +84,7 @@ impl ChangesOffsets for AlterShareGroupOffsetsRequest {
         ];
         let callback = StateCallback::Altered(ticket, response);
         let write = shard.share.request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_after(After::Share))
+        Ok(write.map_after(FollowUp::Share))
     }
 }
 

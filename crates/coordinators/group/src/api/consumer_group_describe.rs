@@ -2,11 +2,11 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
-use milena_protocol::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, Refuse, Str};
+use milena_protocol::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ErrorResponse, Str};
 
 use super::GroupCoordinator;
 use super::describing::Describe;
-use crate::shard::{Committed, GroupShard};
+use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ConsumerGroupDescribeRequest {
     fn first_id(&self) -> Option<&str> {
@@ -18,7 +18,7 @@ impl Request<GroupShard> for ConsumerGroupDescribeRequest {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
-            let find = |shard: &GroupShard, committed: &Committed, id: &Str| {
+            let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.consumers.get(id)?;
                 Some(shard.consumer.describe(group))
             };

@@ -3,13 +3,13 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Refuse, Str};
+use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ErrorResponse, Str};
 
 use super::GroupCoordinator;
 use crate::assignor::Assignor;
 use crate::consumer::heartbeat::JOIN_EPOCH;
 use crate::consumer::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Refusal};
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::context::ShardContext;
 
 impl Request<GroupShard> for ConsumerGroupHeartbeatRequest {
@@ -92,12 +92,12 @@ impl Heartbeat {
         groups.schedule_member_session(&change.group, &new, context);
         let response = groups.heartbeat_response(request, &old, &new);
         let write = groups.write_of(change, &self.context);
-        Ok((write.map_after(After::Consumer), response))
+        Ok((write.map_after(FollowUp::Consumer), response))
     }
 }
 
 /// The first version in which the member generates its own id (KIP-1082).
-const MEMBER_ID_FROM: i16 = 1;
+const MEMBER_ID_MIN_VERSION: i16 = 1;
 
 /// # Errors
 ///
@@ -128,7 +128,7 @@ fn what_is_wrong(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Optio
     let is_empty = |text: &str| text.trim().is_empty();
     let is_empty_option = |text: &Option<Str>| text.as_deref().is_some_and(is_empty);
     let epoch = request.member_epoch;
-    let names_itself = version >= MEMBER_ID_FROM || epoch > 0 || epoch == LEAVE_EPOCH;
+    let names_itself = version >= MEMBER_ID_MIN_VERSION || epoch > 0 || epoch == LEAVE_EPOCH;
     if names_itself && is_empty(&request.member_id) {
         return Some("MemberId can't be empty.");
     }

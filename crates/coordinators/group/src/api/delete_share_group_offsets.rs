@@ -4,14 +4,14 @@ use milena_base::{ErrorCode, Now, TopicIdPartition};
 use milena_coordinator::{Request, RequestContext, Ticket};
 use milena_protocol::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 use milena_protocol::{
-    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, Refuse, Str,
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, ErrorResponse, Str,
 };
 
 use super::GroupCoordinator;
-use super::share_offsets::{self, ChangesOffsets};
+use super::share_offsets::{self, OffsetChangeRequest};
 use crate::kind::{GroupKind, Refusal};
 use crate::record::ShareTopics;
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::StateCallback;
 use crate::context::StateOperation;
 
@@ -25,7 +25,7 @@ impl Request<GroupShard> for DeleteShareGroupOffsetsRequest {
     }
 }
 
-impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
+impl OffsetChangeRequest for DeleteShareGroupOffsetsRequest {
     fn group_id(&self) -> &str {
         &self.group_id
     }
@@ -69,7 +69,7 @@ impl ChangesOffsets for DeleteShareGroupOffsetsRequest {
         let records = vec![group.topics_record(topics)];
         let callback = StateCallback::OffsetsDeleted(ticket, response);
         let write = shard.share.request_after_commit(&group.id, records, partitions, callback);
-        Ok(write.map_after(After::Share))
+        Ok(write.map_after(FollowUp::Share))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::shard::{Group, GroupShard, Write};
 use crate::context::ShardContext;
 
 /// The first version that distinguishes an unknown group from a dead one.
-const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
+const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 6;
 /// The state that is reported for a group that does not exist.
 const DEAD: &str = "Dead";
 
@@ -78,7 +78,7 @@ impl Describe {
             group_state: DEAD.into(),
             ..Default::default()
         };
-        if self.version < GROUP_ID_NOT_FOUND_FROM {
+        if self.version < GROUP_ID_NOT_FOUND_MIN_VERSION {
             return DescribedGroup {
                 group_id: self.id,
                 ..dead

@@ -8,7 +8,7 @@ use milena_protocol::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic,
 };
 use milena_protocol::{
-    Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Refuse, Str,
+    Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ErrorResponse, Str,
 };
 
 use super::GroupCoordinator;

@@ -7,7 +7,7 @@ use milena_protocol::{
     share_group_describe_response as share, streams_group_describe_response as streams,
 };
 
-use crate::shard::{Committed, GroupShard, Write};
+use crate::shard::{CommittedState, GroupShard, Write};
 use crate::context::ShardContext;
 
 /// A lookup of one group.
@@ -38,7 +38,7 @@ described! { consumer share streams }
 
 impl<F, D> ShardOperation<GroupShard> for Describe<F>
 where
-    F: FnOnce(&GroupShard, &Committed, &Str) -> Option<D> + Send + 'static,
+    F: FnOnce(&GroupShard, &CommittedState, &Str) -> Option<D> + Send + 'static,
     D: Described,
 {
     type Output = D;

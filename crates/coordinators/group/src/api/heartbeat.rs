@@ -2,7 +2,7 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{HeartbeatRequest, HeartbeatResponse, Refuse};
+use milena_protocol::{HeartbeatRequest, HeartbeatResponse, ErrorResponse};
 
 use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};

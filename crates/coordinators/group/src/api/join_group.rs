@@ -8,12 +8,12 @@ use milena_protocol::{JoinGroupRequest, JoinGroupResponse, Str};
 use super::GroupCoordinator;
 use crate::classic::ClassicGroup;
 use crate::config::GroupConfig;
-use crate::joining::{Joining, join_error};
-use crate::shard::{After, Group, GroupShard, Write};
+use crate::joining::{JoinAttempt, join_error};
+use crate::shard::{FollowUp, Group, GroupShard, Write};
 use crate::context::ShardContext;
 
 /// First version whose protocol name may be null.
-const NULL_PROTOCOL_NAME_FROM: i16 = 7;
+const NULL_PROTOCOL_NAME_MIN_VERSION: i16 = 7;
 
 impl Request<GroupShard> for JoinGroupRequest {
     fn first_id(&self) -> Option<&str> {
@@ -37,7 +37,7 @@ impl Request<GroupShard> for JoinGroupRequest {
 }
 
 fn in_version(mut response: JoinGroupResponse, version: i16) -> JoinGroupResponse {
-    if version < NULL_PROTOCOL_NAME_FROM {
+    if version < NULL_PROTOCOL_NAME_MIN_VERSION {
         response.protocol_name.get_or_insert(Str::EMPTY);
     }
     response
@@ -73,7 +73,7 @@ impl ShardOperation<GroupShard> for Join {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, request) = (shard.config.clone(), &self.request);
-        let joining = Joining {
+        let joining = JoinAttempt {
             ticket,
             context: &self.context,
             request,
@@ -112,7 +112,7 @@ impl ShardOperation<GroupShard> for Join {
     }
 }
 
-fn join_first(shard: &mut GroupShard, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+fn join_first(shard: &mut GroupShard, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
     let id = joining.request.group_id.detached();
     let mut group = ClassicGroup::new(id.clone(), Some(context.now.wall.0));
     let write = group.join(joining, context);
@@ -129,7 +129,7 @@ fn join_first(shard: &mut GroupShard, joining: &Joining<'_>, context: &mut Shard
     }
     records.push(group.to_empty_record());
     shard.insert_group(id.clone(), Group::Classic(Box::new(group)));
-    let after = After::Created {
+    let after = FollowUp::Created {
         group: id,
         ticket: joining.ticket,
         replaced,

@@ -4,14 +4,14 @@ use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::leave_group_request::MemberIdentity;
 use milena_protocol::leave_group_response::MemberResponse;
-use milena_protocol::{LeaveGroupRequest, LeaveGroupResponse, Refuse};
+use milena_protocol::{LeaveGroupRequest, LeaveGroupResponse, ErrorResponse};
 
 use super::GroupCoordinator;
 use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
 
 /// First version with a list of members.
-const MEMBERS_FROM: i16 = 3;
+const MEMBERS_MIN_VERSION: i16 = 3;
 
 impl Request<GroupShard> for LeaveGroupRequest {
     fn first_id(&self) -> Option<&str> {
@@ -29,7 +29,7 @@ impl Request<GroupShard> for LeaveGroupRequest {
             return dispatcher.respond(to, self.refusal(ErrorCode::InvalidGroupId));
         }
         let shard = dispatcher.shard_of(&self.group_id);
-        if context.api_version >= MEMBERS_FROM {
+        if context.api_version >= MEMBERS_MIN_VERSION {
             return dispatcher.dispatch(to, shard, self, now);
         }
         // Before v3 the single member is not in the list, and its error is the top-level error.

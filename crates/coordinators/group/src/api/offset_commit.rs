@@ -9,20 +9,20 @@ use milena_protocol::offset_commit_request::{
 use milena_protocol::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, Refuse};
+use milena_protocol::{OffsetCommitRequest, OffsetCommitResponse, ErrorResponse};
 
 use super::GroupCoordinator;
 use crate::api::merging::merge_topics;
-use crate::kind::Committing;
+use crate::kind::CommitAttempt;
 use crate::offsets::commit::commit;
 use crate::shard::{Group, GroupShard, Write};
 use crate::topics::Topics;
 use crate::context::ShardContext;
 
 /// First version whose clients understand GROUP_ID_NOT_FOUND.
-const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
+const GROUP_ID_NOT_FOUND_MIN_VERSION: i16 = 9;
 /// First version that names topics by id.
-const TOPIC_IDS_FROM: i16 = 10;
+const TOPIC_IDS_MIN_VERSION: i16 = 10;
 
 impl Request<GroupShard> for OffsetCommitRequest {
     fn first_id(&self) -> Option<&str> {
@@ -76,7 +76,7 @@ impl ShardOperation<GroupShard> for Commit {
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let (config, topics) = (shard.config.clone(), shard.topics.clone());
-        let committing = Committing {
+        let committing = CommitAttempt {
             request: &self.request,
             version: self.producer.is_none().then_some(self.version),
             topics: &*topics,
@@ -103,7 +103,7 @@ impl Commit {
     /// Checks that this member may commit. A valid commit acts as a heartbeat, unless it comes from a producer.
     fn admit(
         &self,
-        commit: &Committing<'_>,
+        commit: &CommitAttempt<'_>,
         shard: &GroupShard,
         context: &mut ShardContext<'_>,
     ) -> Result<(), ErrorCode> {
@@ -112,7 +112,7 @@ impl Commit {
             return match request.generation_id_or_member_epoch {
                 // The client is an admin client or uses manual assignment. The offset record creates the group.
                 ..0 => Ok(()),
-                _ if self.version >= GROUP_ID_NOT_FOUND_FROM => Err(ErrorCode::GroupIdNotFound),
+                _ if self.version >= GROUP_ID_NOT_FOUND_MIN_VERSION => Err(ErrorCode::GroupIdNotFound),
                 _ => Err(ErrorCode::IllegalGeneration),
             };
         };
@@ -163,7 +163,7 @@ fn identify(
     version: i16,
     topics: &dyn Topics,
 ) -> Result<(), ErrorCode> {
-    if version >= TOPIC_IDS_FROM {
+    if version >= TOPIC_IDS_MIN_VERSION {
         topic.name = topics
             .name(topic.topic_id)
             .ok_or(ErrorCode::UnknownTopicId)?;

@@ -6,7 +6,7 @@ use milena_protocol::offset_delete_request::OffsetDeleteRequestPartition;
 use milena_protocol::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, Refuse};
+use milena_protocol::{OffsetDeleteRequest, OffsetDeleteResponse, ErrorResponse};
 
 use super::GroupCoordinator;
 use crate::api::merging::merge_topics;

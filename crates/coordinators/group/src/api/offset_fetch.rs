@@ -21,11 +21,11 @@ use crate::topics::Topics;
 use crate::context::ShardContext;
 
 /// First version with a list of groups.
-const GROUPS_FROM: i16 = 8;
+const GROUPS_MIN_VERSION: i16 = 8;
 /// First version that names topics by id.
-const TOPIC_IDS_FROM: i16 = 10;
+const TOPIC_IDS_MIN_VERSION: i16 = 10;
 /// The first version with a group-level error.
-const GROUP_ERROR_FROM: i16 = 2;
+const GROUP_ERROR_MIN_VERSION: i16 = 2;
 
 impl Request<GroupShard> for OffsetFetchRequest {
     fn first_id(&self) -> Option<&str> {
@@ -38,7 +38,7 @@ impl Request<GroupShard> for OffsetFetchRequest {
         let topics = dispatcher.shared().topics.clone();
         let groups = groups(self, version, &*topics);
         let (groups, held): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        let has_all = held.iter().any(|held: &GroupRefusals| held.all);
+        let has_all = held.iter().any(|held: &PendingGroup| held.all);
         let fetch = |group: OffsetFetchRequestGroup| {
             let shard = dispatcher.shard_of(&group.group_id);
             let fetch = Fetch {
@@ -122,7 +122,7 @@ impl ShardOperation<GroupShard> for Fetch {
 
 /// The data that a group's response needs in addition to the shard's result.
 #[derive(Debug)]
-struct GroupRefusals {
+struct PendingGroup {
     group: Str,
     /// Topics whose id is unknown.
     refused: Vec<OffsetFetchResponseTopics>,
@@ -132,9 +132,9 @@ struct GroupRefusals {
     all: bool,
 }
 
-impl GroupRefusals {
-    fn of(group: &OffsetFetchRequestGroup) -> GroupRefusals {
-        GroupRefusals {
+impl PendingGroup {
+    fn of(group: &OffsetFetchRequestGroup) -> PendingGroup {
+        PendingGroup {
             group: group.group_id.clone(),
             refused: Vec::new(),
             requested: Vec::new(),
@@ -148,8 +148,8 @@ fn groups(
     request: OffsetFetchRequest,
     version: i16,
     topics: &dyn Topics,
-) -> Vec<(OffsetFetchRequestGroup, GroupRefusals)> {
-    if version < GROUPS_FROM {
+) -> Vec<(OffsetFetchRequestGroup, PendingGroup)> {
+    if version < GROUPS_MIN_VERSION {
         let one = OffsetFetchRequestGroup {
             group_id: request.group_id,
             topics: request
@@ -157,16 +157,16 @@ fn groups(
                 .map(|topics| topics.into_iter().map(modern).collect()),
             ..Default::default()
         };
-        let mut held = GroupRefusals::of(&one);
-        if version < GROUP_ERROR_FROM {
+        let mut held = PendingGroup::of(&one);
+        if version < GROUP_ERROR_MIN_VERSION {
             held.requested = one.topics.clone().unwrap_or_default();
         }
         return vec![(one, held)];
     }
     let groups = request.groups.into_iter();
     let split = |mut group| {
-        let mut held = GroupRefusals::of(&group);
-        if version >= TOPIC_IDS_FROM {
+        let mut held = PendingGroup::of(&group);
+        if version >= TOPIC_IDS_MIN_VERSION {
             held.refused = name_topics(&mut group, topics);
         }
         (group, held)
@@ -221,14 +221,14 @@ fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetc
 
 /// Builds the response in the request's version, with the groups in request order.
 fn build_response(
-    groups: Vec<(OffsetsLookup, GroupRefusals)>,
+    groups: Vec<(OffsetsLookup, PendingGroup)>,
     version: i16,
     topics: &dyn Topics,
 ) -> OffsetFetchResponse {
     let finished = groups
         .into_iter()
         .map(|(group, held)| finish(group, held, version, topics));
-    if version >= GROUPS_FROM {
+    if version >= GROUPS_MIN_VERSION {
         return OffsetFetchResponse {
             groups: finished.collect(),
             ..Default::default()
@@ -238,7 +238,7 @@ fn build_response(
         return OffsetFetchResponse::default();
     };
     OffsetFetchResponse {
-        error_code: if version >= GROUP_ERROR_FROM {
+        error_code: if version >= GROUP_ERROR_MIN_VERSION {
             group.error_code
         } else {
             0
@@ -250,7 +250,7 @@ fn build_response(
 
 fn finish(
     offsets: OffsetsLookup,
-    held: GroupRefusals,
+    held: PendingGroup,
     version: i16,
     topics: &dyn Topics,
 ) -> OffsetFetchResponseGroup {
@@ -265,7 +265,7 @@ fn finish(
             };
         }
     };
-    if held.all && version >= TOPIC_IDS_FROM {
+    if held.all && version >= TOPIC_IDS_MIN_VERSION {
         group
             .topics
             .retain_mut(|topic| match topics.id(&topic.name) {

@@ -2,11 +2,11 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
-use milena_protocol::{Refuse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
+use milena_protocol::{ErrorResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse, Str};
 
 use super::GroupCoordinator;
 use super::describing::Describe;
-use crate::shard::{Committed, GroupShard};
+use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for ShareGroupDescribeRequest {
     fn first_id(&self) -> Option<&str> {
@@ -18,7 +18,7 @@ impl Request<GroupShard> for ShareGroupDescribeRequest {
             return dispatcher.respond(to, self.refusal(ErrorCode::UnsupportedVersion));
         }
         let describe = |id: Str| {
-            let find = |shard: &GroupShard, committed: &Committed, id: &Str| {
+            let find = |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.shares.get(id)?;
                 Some(group.describe(&*shard.topics))
             };

@@ -3,11 +3,11 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{Refuse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
+use milena_protocol::{ErrorResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, Str};
 
 use super::GroupCoordinator;
 use crate::kind::{Refusal, refuse};
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::context::ShardContext;
 
@@ -102,7 +102,7 @@ impl Heartbeat {
         let group = shard.share_group_for(&self.request.group_id, joins)?;
         let share = &mut shard.share;
         let (write, response) = share.heartbeat(&group, &self.context, &self.request, context)?;
-        Ok((write.map_after(After::Share), response))
+        Ok((write.map_after(FollowUp::Share), response))
     }
 
     fn leave(
@@ -123,6 +123,6 @@ impl Heartbeat {
             member_epoch: self.request.member_epoch,
             ..Default::default()
         };
-        Ok((write.map_after(After::Share), response))
+        Ok((write.map_after(FollowUp::Share), response))
     }
 }

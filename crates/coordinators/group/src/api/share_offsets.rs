@@ -2,7 +2,7 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Response, Ticket};
-use milena_protocol::{Failable, Refuse};
+use milena_protocol::{Failable, ErrorResponse};
 
 use super::GroupCoordinator;
 use crate::kind::Refusal;
@@ -10,7 +10,7 @@ use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
 
 /// A request that changes the offsets of an empty group.
-pub(super) trait ChangesOffsets: Refuse + 'static {
+pub(super) trait OffsetChangeRequest: ErrorResponse + 'static {
     fn group_id(&self) -> &str;
 
     fn change(
@@ -25,7 +25,7 @@ pub(super) trait ChangesOffsets: Refuse + 'static {
 
 pub(super) fn dispatch<R, To>(request: R, dispatcher: &mut GroupCoordinator<To>, to: To, now: Now)
 where
-    R: ChangesOffsets,
+    R: OffsetChangeRequest,
     R::Response: Failable + Response,
 {
     let refused = match () {
@@ -44,7 +44,7 @@ struct Change<R>(R);
 
 impl<R> ShardOperation<GroupShard> for Change<R>
 where
-    R: ChangesOffsets,
+    R: OffsetChangeRequest,
     R::Response: Failable + Send + 'static,
 {
     type Output = R::Response;

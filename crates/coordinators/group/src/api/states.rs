@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use milena_base::{ErrorCode, TopicIdPartition};
 use milena_coordinator::{ShardOperation, Ticket};
 
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{ShareProgress, StateResults};
 use crate::context::{StateTaskId, ShardContext};
 
@@ -13,7 +13,7 @@ use crate::context::{StateTaskId, ShardContext};
 #[derive(Clone, Debug)]
 pub struct StateTaskResults {
     pub task_id: StateTaskId,
-    /// Only [`crate::StateOperation::Look`] returns a value.
+    /// Only [`crate::StateOperation::ReadProgress`] returns a value.
     pub results: BTreeMap<TopicIdPartition, Result<Option<ShareProgress>, ErrorCode>>,
 }
 
@@ -33,7 +33,7 @@ impl ShardOperation<GroupShard> for StateTaskResults {
             results: self.results,
         };
         let write = shard.share.on_results(&results, group.as_ref(), context)?;
-        Some(write.map_after(After::Share))
+        Some(write.map_after(FollowUp::Share))
     }
 
     fn refused(self, error: ErrorCode) -> Self::Output {

@@ -2,11 +2,11 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{Request, RequestContext};
-use milena_protocol::{Refuse, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use milena_protocol::{ErrorResponse, Str, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 use super::GroupCoordinator;
 use super::describing::Describe;
-use crate::shard::{Committed, GroupShard};
+use crate::shard::{CommittedState, GroupShard};
 
 impl Request<GroupShard> for StreamsGroupDescribeRequest {
     fn first_id(&self) -> Option<&str> {
@@ -19,7 +19,7 @@ impl Request<GroupShard> for StreamsGroupDescribeRequest {
         }
         let with_description = self.include_topology_description;
         let describe = |id: Str| {
-            let find = move |shard: &GroupShard, committed: &Committed, id: &Str| {
+            let find = move |shard: &GroupShard, committed: &CommittedState, id: &Str| {
                 let group = committed.streams.get(id)?;
                 Some(shard.streaming.describe(group, with_description))
             };

@@ -4,13 +4,13 @@
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::streams_group_heartbeat_request::TaskIds;
-use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest};
+use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest};
 
 use super::GroupCoordinator;
 use crate::kind::Refusal;
 use crate::shard::streams::whole;
 use crate::shard::{GroupShard, Write};
-use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeat};
+use crate::streams::{JOIN_EPOCH, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, StreamsHeartbeatResult};
 use crate::context::ShardContext;
 
 impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
@@ -25,7 +25,7 @@ impl Request<GroupShard> for StreamsGroupHeartbeatRequest {
         }
         if let Some(reason) = what_is_wrong(&self) {
             let code = ErrorCode::InvalidRequest;
-            return dispatcher.respond(to, StreamsHeartbeat::refusal(code, Some(reason.into())));
+            return dispatcher.respond(to, StreamsHeartbeatResult::refusal(code, Some(reason.into())));
         }
         let shard = dispatcher.shard_of(&self.group_id);
         let operation = Heartbeat {
@@ -103,24 +103,24 @@ struct Heartbeat {
 }
 
 impl ShardOperation<GroupShard> for Heartbeat {
-    type Output = StreamsHeartbeat;
+    type Output = StreamsHeartbeatResult;
 
     fn decide(
         self,
         shard: &mut GroupShard,
-        ticket: Ticket<StreamsHeartbeat>,
+        ticket: Ticket<StreamsHeartbeatResult>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         let decided = self.decided(shard, context);
         let (write, response) = decided.unwrap_or_else(|refused| {
-            let response = StreamsHeartbeat::refusal(refused.code, refused.message);
+            let response = StreamsHeartbeatResult::refusal(refused.code, refused.message);
             (Write::new(Vec::new()), response)
         });
         Some(write.respond(ticket, response))
     }
 
-    fn refused(self, error: ErrorCode) -> StreamsHeartbeat {
-        StreamsHeartbeat::refusal(error, None)
+    fn refused(self, error: ErrorCode) -> StreamsHeartbeatResult {
+        StreamsHeartbeatResult::refusal(error, None)
     }
 }
 
@@ -129,7 +129,7 @@ impl Heartbeat {
         &self,
         shard: &mut GroupShard,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeat), Refusal> {
+    ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
         let (request, context) = (&self.request, &self.context);
         let joins = request.member_epoch == JOIN_EPOCH;
         let change = shard.streams_group_for(&request.group_id, joins)?;

@@ -4,7 +4,7 @@
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
 use milena_protocol::{
-    Refuse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
+    ErrorResponse, Str, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
 };
 

@@ -3,7 +3,7 @@
 
 use milena_base::{ErrorCode, Now};
 use milena_coordinator::{ShardOperation, Request, RequestContext, Ticket};
-use milena_protocol::{Refuse, SyncGroupRequest, SyncGroupResponse};
+use milena_protocol::{ErrorResponse, SyncGroupRequest, SyncGroupResponse};
 
 use super::GroupCoordinator;
 use crate::joining::sync_error;
@@ -11,7 +11,7 @@ use crate::shard::{GroupShard, Write};
 use crate::context::ShardContext;
 
 /// First version that must name the protocol.
-const PROTOCOL_FROM: i16 = 5;
+const PROTOCOL_MIN_VERSION: i16 = 5;
 
 impl Request<GroupShard> for SyncGroupRequest {
     fn first_id(&self) -> Option<&str> {
@@ -20,7 +20,7 @@ impl Request<GroupShard> for SyncGroupRequest {
 
     fn dispatch<To>(self, dispatcher: &mut GroupCoordinator<To>, to: To, context: RequestContext, now: Now) {
         let unnamed = self.protocol_type.is_none() || self.protocol_name.is_none();
-        if context.api_version >= PROTOCOL_FROM && unnamed {
+        if context.api_version >= PROTOCOL_MIN_VERSION && unnamed {
             return dispatcher.respond(to, self.refusal(ErrorCode::InconsistentGroupProtocol));
         }
         if self.group_id.is_empty() {

@@ -11,7 +11,7 @@ use milena_protocol::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use milena_protocol::{
-    OffsetCommitRequest, OffsetCommitResponse, Refuse, TxnOffsetCommitRequest,
+    OffsetCommitRequest, OffsetCommitResponse, ErrorResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
 
@@ -20,13 +20,13 @@ use crate::api::offset_commit::{Commit, merge, split};
 use crate::shard::GroupShard;
 
 /// The first version with topic ids. The following constants are OffsetCommit versions with and without them.
-const TOPIC_IDS_FROM: i16 = 6;
-const WITH_TOPIC_IDS: i16 = 10;
-const WITH_TOPIC_NAMES: i16 = 9;
+const TOPIC_IDS_MIN_VERSION: i16 = 6;
+const COMMIT_VERSION_WITH_IDS: i16 = 10;
+const COMMIT_VERSION_WITH_NAMES: i16 = 9;
 /// The first version whose clients retry after COORDINATOR_LOAD_IN_PROGRESS.
-const LOAD_IN_PROGRESS_FROM: i16 = 2;
+const LOAD_IN_PROGRESS_MIN_VERSION: i16 = 2;
 /// The first version whose clients understand STALE_MEMBER_EPOCH and GROUP_ID_NOT_FOUND.
-const CONSUMER_ERRORS_FROM: i16 = 6;
+const CONSUMER_ERRORS_MIN_VERSION: i16 = 6;
 
 impl Request<GroupShard> for TxnOffsetCommitRequest {
     fn first_id(&self) -> Option<&str> {
@@ -59,10 +59,10 @@ impl Request<GroupShard> for TxnOffsetCommitRequest {
 
 /// Converts the request to an OffsetCommit and its version.
 fn plain(request: TxnOffsetCommitRequest, version: i16) -> (OffsetCommitRequest, i16) {
-    let version = if version >= TOPIC_IDS_FROM {
-        WITH_TOPIC_IDS
+    let version = if version >= TOPIC_IDS_MIN_VERSION {
+        COMMIT_VERSION_WITH_IDS
     } else {
-        WITH_TOPIC_NAMES
+        COMMIT_VERSION_WITH_NAMES
     };
     let plain = OffsetCommitRequest {
         group_id: request.group_id,
@@ -96,8 +96,8 @@ fn response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResp
     const STALE: i16 = ErrorCode::StaleMemberEpoch as i16;
     const UNKNOWN: i16 = ErrorCode::GroupIdNotFound as i16;
     let known = |code: i16| match code {
-        LOADING if version < LOAD_IN_PROGRESS_FROM => ErrorCode::CoordinatorNotAvailable.code(),
-        STALE | UNKNOWN if version < CONSUMER_ERRORS_FROM => ErrorCode::IllegalGeneration.code(),
+        LOADING if version < LOAD_IN_PROGRESS_MIN_VERSION => ErrorCode::CoordinatorNotAvailable.code(),
+        STALE | UNKNOWN if version < CONSUMER_ERRORS_MIN_VERSION => ErrorCode::IllegalGeneration.code(),
         code => code,
     };
     let topics = response.topics.into_iter().map(|topic| {

@@ -37,21 +37,21 @@ pub(crate) fn place(name: &str) -> u64 {
 /// Names in the iteration order of Kafka's `TimelineHashMap`: by slot, and newest first within a slot. The table grows
 /// but never shrinks.
 #[derive(Clone, Debug)]
-pub(crate) struct Table {
+pub(crate) struct TimelineOrder {
     slots: Vec<Vec<Str>>,
     len: usize,
 }
 
-impl Default for Table {
-    fn default() -> Table {
-        Table {
+impl Default for TimelineOrder {
+    fn default() -> TimelineOrder {
+        TimelineOrder {
             slots: vec![Vec::new(); TABLE_SLOTS_MIN],
             len: 0,
         }
     }
 }
 
-impl Table {
+impl TimelineOrder {
     /// Whether the table grows on the next insertion, even if the name is already present.
     pub(crate) fn is_full(&self) -> bool {
         (self.len + 1) * 3 > self.slots.len() * 4
@@ -109,28 +109,28 @@ impl Key for (Uuid, i32) {
 }
 
 /// A Java `HashMap`: iterates by bin, and within a bin in insertion order.
-pub(crate) struct Bins<K, V> {
+pub(crate) struct JavaHashMap<K, V> {
     bins: Vec<Vec<(K, V)>>,
     len: usize,
 }
 
-impl<K, V> Default for Bins<K, V> {
-    fn default() -> Bins<K, V> {
-        Bins::with_table(DEFAULT_CAPACITY)
+impl<K, V> Default for JavaHashMap<K, V> {
+    fn default() -> JavaHashMap<K, V> {
+        JavaHashMap::with_table(DEFAULT_CAPACITY)
     }
 }
 
-impl<K, V> Bins<K, V> {
-    fn with_table(slots: usize) -> Bins<K, V> {
+impl<K, V> JavaHashMap<K, V> {
+    fn with_table(slots: usize) -> JavaHashMap<K, V> {
         let mut bins = Vec::new();
         bins.resize_with(slots, Vec::new);
-        Bins { bins, len: 0 }
+        JavaHashMap { bins, len: 0 }
     }
 
     /// Sizes the map for `len` entries, as Kafka's assignors do.
-    pub(crate) fn for_about(len: usize) -> Bins<K, V> {
+    pub(crate) fn for_about(len: usize) -> JavaHashMap<K, V> {
         let capacity = ((len + 1) as f32 / 0.75 + 1.0) as usize;
-        Bins::with_table(capacity.next_power_of_two())
+        JavaHashMap::with_table(capacity.next_power_of_two())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -138,7 +138,7 @@ impl<K, V> Bins<K, V> {
     }
 }
 
-impl<K: Key, V: Default> Bins<K, V> {
+impl<K: Key, V: Default> JavaHashMap<K, V> {
     fn bin(&self, key: K) -> usize {
         let hash = key.hash() as u32;
         (hash ^ (hash >> 16)) as usize & (self.bins.len() - 1)
@@ -152,7 +152,7 @@ impl<K: Key, V: Default> Bins<K, V> {
             self.bins[bin].push((key, V::default()));
             self.len += 1;
             if self.len > self.bins.len() * 3 / 4 {
-                let larger = Bins::with_table(self.bins.len() * 2);
+                let larger = JavaHashMap::with_table(self.bins.len() * 2);
                 let before = std::mem::replace(self, larger);
                 self.len = before.len;
                 for (key, value) in before.bins.into_iter().flatten() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use milena_base::Uuid;
 
-use crate::assignor::java::{self, Bins, Key};
+use crate::assignor::java::{self, JavaHashMap, Key};
 use crate::assignor::{MemberSpec, Partitions, partitions_in_order};
 
 /// The only valid value of `group.share.assignors`.
@@ -49,7 +49,7 @@ fn alike(group: &ShareSpec<'_>, members: &[&MemberSpec], topics: &[Uuid]) -> Vec
     let of_topic = |&id: &Uuid| (group.assignable)(id).into_iter().map(move |p| (id, p));
     let partitions: Vec<(Uuid, i32)> = topics.iter().flat_map(of_topic).collect();
     let all: Vec<usize> = (0..members.len()).collect();
-    let mut deal = Deal::new(members.len(), &all, partitions.len(), |key| key);
+    let mut deal = AssignmentBuilder::new(members.len(), &all, partitions.len(), |key| key);
     for (member, spec) in members.iter().enumerate() {
         let mut target = Partitions::clone(&spec.target);
         target.retain(|id, _| subscribed.contains(id));
@@ -83,7 +83,7 @@ fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
     for (id, subscribers) in subscribers {
         let partitions = (group.assignable)(id);
         let named = move |partition| (id, partition);
-        let mut deal = Deal::new(members.len(), &subscribers, partitions.len(), named);
+        let mut deal = AssignmentBuilder::new(members.len(), &subscribers, partitions.len(), named);
         for (member, target) in targets.iter().enumerate() {
             for partition in target.get(&id).map(partitions_in_order).unwrap_or_default() {
                 deal.keep(member, partition);
@@ -96,19 +96,19 @@ fn unlike(group: &ShareSpec<'_>, members: &[&MemberSpec]) -> Vec<Partitions> {
 }
 
 /// Distributes partitions, identified by a key, among members, identified by their index in Kafka's order.
-struct Deal<K, N> {
+struct AssignmentBuilder<K, N> {
     targets: Vec<Partitions>,
     named: N,
     /// The desired number of members per partition.
     sharing: usize,
     /// The desired number of partitions per member.
     quotas: Vec<usize>,
-    holders: Bins<K, Bins<i32, ()>>,
-    held: BTreeMap<usize, Bins<K, ()>>,
+    holders: JavaHashMap<K, JavaHashMap<i32, ()>>,
+    held: BTreeMap<usize, JavaHashMap<K, ()>>,
 }
 
-impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
-    fn new(members: usize, subscribers: &[usize], partitions: usize, named: N) -> Deal<K, N> {
+impl<K: Key, N: Fn(K) -> (Uuid, i32)> AssignmentBuilder<K, N> {
+    fn new(members: usize, subscribers: &[usize], partitions: usize, named: N) -> AssignmentBuilder<K, N> {
         let sharing = match partitions {
             0 => 0,
             partitions => subscribers.len().div_ceil(partitions),
@@ -119,12 +119,12 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
         for (at, &member) in subscribers.iter().enumerate() {
             quotas[member] = upto(at + 1) - upto(at);
         }
-        Deal {
+        AssignmentBuilder {
             targets: Vec::with_capacity(members),
             named,
             sharing,
             quotas,
-            holders: Bins::for_about(partitions),
+            holders: JavaHashMap::for_about(partitions),
             held: BTreeMap::new(),
         }
     }
@@ -136,7 +136,7 @@ impl<K: Key, N: Fn(K) -> (Uuid, i32)> Deal<K, N> {
     }
 
     fn count(&self, member: usize) -> usize {
-        self.held.get(&member).map_or(0, Bins::len)
+        self.held.get(&member).map_or(0, JavaHashMap::len)
     }
 
     fn take_back(&mut self, member: usize, partition: K) {

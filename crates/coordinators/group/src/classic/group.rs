@@ -16,7 +16,7 @@ use milena_protocol::{
 use crate::classic::member::{Member, Protocol};
 use crate::classic::recent::RecentRebalances;
 use crate::joining::{CONSUMER_PROTOCOL_TYPE, join_error};
-use crate::kind::{Committing, ExpiresSince, GroupKind};
+use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
 use crate::record::GroupRecord;
 use crate::context::{Timer, ShardContext, after_ms};
 
@@ -621,19 +621,19 @@ impl GroupKind for ClassicGroup {
         }
     }
 
-    fn offsets_expire_since(&self) -> Option<ExpiresSince> {
+    fn offsets_expire_since(&self) -> Option<RetentionStart> {
         if self.protocol_type.is_none() {
-            return Some(ExpiresSince::Commit);
+            return Some(RetentionStart::Commit);
         }
         match self.state {
             ClassicState::Empty => Some(match self.state_since {
-                Some(since) => ExpiresSince::Empty(since),
-                None => ExpiresSince::Commit,
+                Some(since) => RetentionStart::Empty(since),
+                None => RetentionStart::Commit,
             }),
             ClassicState::Stable if self.uses_consumer_protocol() => self
                 .subscribed_topics
                 .as_ref()
-                .map(|_| ExpiresSince::Commit),
+                .map(|_| RetentionStart::Commit),
             _ => None,
         }
     }
@@ -659,7 +659,7 @@ impl GroupKind for ClassicGroup {
         }
     }
 
-    fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode> {
+    fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
         let request = commit.request;
         let (member_id, generation) = (&request.member_id, request.generation_id_or_member_epoch);
         let instance_id = request.group_instance_id.as_ref();

@@ -8,11 +8,11 @@ use crate::classic::Write;
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::{Member, detached, member_id_for};
 use crate::config::GroupConfig;
-use crate::joining::{Joining, MEMBER_ID_REQUIRED_FROM, join_error};
+use crate::joining::{JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION, join_error};
 use crate::context::ShardContext;
 
 impl ClassicGroup {
-    pub(crate) fn join(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    pub(crate) fn join(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let request = joining.request;
         let member_id = &request.member_id;
         if !self.accepts(request, joining.config) {
@@ -56,7 +56,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn join_new(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let request = joining.request;
         let instance_id = request.group_instance_id.as_ref();
         let prefix = instance_id.unwrap_or(&joining.context.client_id);
@@ -67,7 +67,7 @@ impl ClassicGroup {
         {
             return self.rejoin_static(joining, &old, &member_id, context);
         }
-        if instance_id.is_none() && joining.context.api_version >= MEMBER_ID_REQUIRED_FROM {
+        if instance_id.is_none() && joining.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
             self.schedule_session(&member_id, request.session_timeout_ms, context);
             joining.refuse(&member_id, ErrorCode::MemberIdRequired, context);
             self.pending_join.insert(member_id);
@@ -76,7 +76,7 @@ impl ClassicGroup {
         self.add_then_rebalance(joining, member_id, context)
     }
 
-    fn join_known(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn join_known(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let request = joining.request;
         let member_id = &request.member_id;
         let instance_id = request.group_instance_id.as_ref();
@@ -114,7 +114,7 @@ impl ClassicGroup {
         }
     }
 
-    fn respond_with_current_generation(&mut self, joining: &Joining<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
+    fn respond_with_current_generation(&mut self, joining: &JoinAttempt<'_>, context: &mut ShardContext<'_>) -> Option<Write> {
         let response = self.joined(&joining.request.member_id);
         context.reply(joining.ticket, response);
         None
@@ -122,7 +122,7 @@ impl ClassicGroup {
 
     fn add_then_rebalance(
         &mut self,
-        joining: &Joining<'_>,
+        joining: &JoinAttempt<'_>,
         member_id: Str,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
@@ -154,7 +154,7 @@ impl ClassicGroup {
 
     fn update_then_rebalance(
         &mut self,
-        joining: &Joining<'_>,
+        joining: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         self.update_from(joining, &joining.request.member_id, context);
@@ -164,7 +164,7 @@ impl ClassicGroup {
     /// Updates a member from a JoinGroup request and parks the request.
     pub(crate) fn update_from(
         &mut self,
-        joining: &Joining<'_>,
+        joining: &JoinAttempt<'_>,
         member_id: &Str,
         context: &mut ShardContext<'_>,
     ) {

@@ -19,7 +19,7 @@ mod sync;
 
 pub use group::{ClassicGroup, ClassicState};
 pub(crate) use member::{Member, Protocol};
-pub use static_member::StaticReplaced;
+pub use static_member::StaticReplacement;
 
 use std::collections::BTreeMap;
 
@@ -31,11 +31,11 @@ use crate::config::GroupConfig;
 use crate::record::GroupRecord;
 use crate::context::ShardContext;
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
 
 /// The follow-up action for a group after a write is committed or has failed.
 #[derive(Debug)]
-pub enum After {
+pub enum FollowUp {
     /// A leader's assignment.
     Assigned {
         generation: i32,
@@ -44,24 +44,24 @@ pub enum After {
     /// The last member left.
     Emptied,
     /// A static member has a new id.
-    StaticReplaced(Box<StaticReplaced>),
+    StaticReplaced(Box<StaticReplacement>),
 }
 
 impl ClassicGroup {
     pub(crate) fn after(
         &mut self,
-        after: After,
+        after: FollowUp,
         result: Result<(), ErrorCode>,
         config: &GroupConfig,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match after {
-            After::Assigned {
+            FollowUp::Assigned {
                 generation,
                 assignment,
             } => return self.assigned(generation, &assignment, result, config, context),
-            After::StaticReplaced(change) => self.static_replaced(*change, result, context),
-            After::Emptied => {
+            FollowUp::StaticReplaced(change) => self.static_replaced(*change, result, context),
+            FollowUp::Emptied => {
                 if let Err(error) = result {
                     tracing::warn!(group = %self.id, %error, "failed to write the empty generation; the group may be reloaded with its old members, whose \
                      sessions will then expire");

@@ -4,7 +4,7 @@ use milena_base::{ErrorCode, reached};
 use milena_protocol::Str;
 
 use crate::classic::group::{ClassicGroup, ClassicState, InitialDelay};
-use crate::classic::{After, Write};
+use crate::classic::{FollowUp, Write};
 use crate::config::GroupConfig;
 use crate::joining::{join_error, sync_error};
 use crate::context::{Timer, ShardContext, after_ms};
@@ -130,7 +130,7 @@ impl ClassicGroup {
             tracing::info!(group = %self.id, generation = self.generation, "group is empty");
             let record = self.to_record(|_| Default::default());
             let write = Write::new(vec![record]).without_replay();
-            return Some(write.after(After::Emptied));
+            return Some(write.after(FollowUp::Emptied));
         }
         self.announce_generation(context);
         None

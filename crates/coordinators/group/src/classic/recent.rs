@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use milena_base::Instant;
 
 /// Keeping more would add no information.
-const KNOWN_MAX: usize = 100;
+const HISTORY_MAX: usize = 100;
 
 /// The start times of the latest generations. This is soft state: a new coordinator starts empty.
 #[derive(Clone, Debug, Default)]
@@ -13,7 +13,7 @@ pub(crate) struct RecentRebalances(VecDeque<Instant>);
 
 impl RecentRebalances {
     pub fn note(&mut self, now: Instant) {
-        if self.0.len() == KNOWN_MAX {
+        if self.0.len() == HISTORY_MAX {
             self.0.pop_front();
         }
         self.0.push_back(now);
@@ -35,6 +35,6 @@ mod tests {
             rebalances.note(Instant(second * 1_000_000_000));
         }
         assert_eq!(rebalances.since(Instant(990 * 1_000_000_000)), 10);
-        assert_eq!(rebalances.since(Instant::ZERO), KNOWN_MAX);
+        assert_eq!(rebalances.since(Instant::ZERO), HISTORY_MAX);
     }
 }

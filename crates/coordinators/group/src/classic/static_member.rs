@@ -6,16 +6,16 @@ use milena_protocol::{JoinGroupResponse, Str};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
 use crate::classic::member::Protocol;
-use crate::classic::{After, Write};
-use crate::joining::{Joining, join_error, sync_error};
+use crate::classic::{FollowUp, Write};
+use crate::joining::{JoinAttempt, join_error, sync_error};
 use crate::context::ShardContext;
 
 /// The first version that can make a static leader skip the assignment (KIP-814).
-const SKIP_ASSIGNMENT_FROM: i16 = 9;
+const SKIP_ASSIGNMENT_MIN_VERSION: i16 = 9;
 
 /// A pending change of a static member's id, with the data needed to undo it.
 #[derive(Debug)]
-pub struct StaticReplaced {
+pub struct StaticReplacement {
     generation: i32,
     instance_id: Str,
     old_member: Str,
@@ -33,7 +33,7 @@ pub struct StaticReplaced {
 impl ClassicGroup {
     pub(crate) fn rejoin_static(
         &mut self,
-        joining: &Joining<'_>,
+        joining: &JoinAttempt<'_>,
         old: &Str,
         new: &Str,
         context: &mut ShardContext<'_>,
@@ -48,7 +48,7 @@ impl ClassicGroup {
         match self.state {
             ClassicState::Stable if self.select_protocol() == self.protocol_name => {
                 let record = self.to_record(|member| member.assignment.clone());
-                let after = After::StaticReplaced(Box::new(before));
+                let after = FollowUp::StaticReplaced(Box::new(before));
                 Some(Write::new(vec![record]).without_replay().after(after))
             }
             ClassicState::Stable => self.rebalance_or_complete_join(joining.config, context),
@@ -60,9 +60,9 @@ impl ClassicGroup {
         }
     }
 
-    fn remember(&self, joining: &Joining<'_>, old: &Str, new: &Str) -> Option<StaticReplaced> {
+    fn remember(&self, joining: &JoinAttempt<'_>, old: &Str, new: &Str) -> Option<StaticReplacement> {
         let member = self.members.get(old)?;
-        Some(StaticReplaced {
+        Some(StaticReplacement {
             generation: self.generation,
             instance_id: member.instance_id.clone()?,
             old_member: old.clone(),
@@ -97,7 +97,7 @@ impl ClassicGroup {
     /// it, and the next generation writes the id.
     pub(crate) fn static_replaced(
         &mut self,
-        change: StaticReplaced,
+        change: StaticReplacement,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) {
@@ -113,9 +113,9 @@ impl ClassicGroup {
         }
     }
 
-    fn replacement_response(&self, change: &StaticReplaced) -> JoinGroupResponse {
+    fn replacement_response(&self, change: &StaticReplacement) -> JoinGroupResponse {
         let joined = self.joined(&change.new_member);
-        if change.api_version >= SKIP_ASSIGNMENT_FROM {
+        if change.api_version >= SKIP_ASSIGNMENT_MIN_VERSION {
             return JoinGroupResponse {
                 skip_assignment: self.is_leader(&change.new_member),
                 ..joined
@@ -131,7 +131,7 @@ impl ClassicGroup {
 
     fn undo_static_replacement(
         &mut self,
-        change: StaticReplaced,
+        change: StaticReplacement,
         error: ErrorCode,
         context: &mut ShardContext<'_>,
     ) {

@@ -8,7 +8,7 @@ use milena_coordinator::{Ticket, append_error};
 use milena_protocol::{Str, SyncGroupRequest, SyncGroupResponse};
 
 use crate::classic::group::{ClassicGroup, ClassicState};
-use crate::classic::{After, Write};
+use crate::classic::{FollowUp, Write};
 use crate::config::GroupConfig;
 use crate::joining::sync_error;
 use crate::context::{Timer, ShardContext};
@@ -87,7 +87,7 @@ impl ClassicGroup {
         });
         let assignment: BTreeMap<Str, Bytes> = assigned.collect();
         let record = self.to_record(|m| assignment.get(&m.id).cloned().unwrap_or_default());
-        let after = After::Assigned {
+        let after = FollowUp::Assigned {
             generation: self.generation,
             assignment,
         };

@@ -1,4 +1,4 @@
-//! Sets of partitions by topic: a member's target (`Partitions`), and its owned partitions with their epochs (`Owned`).
+//! Sets of partitions by topic: a member's target (`Partitions`), and its owned partitions with their epochs (`OwnedPartitions`).
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ pub use crate::assignor::Partitions;
 use crate::topics::Topics;
 
 /// Partitions by topic id, each with the epoch in which the member got it. Invariant: no topic without partitions.
-pub type Owned = BTreeMap<Uuid, BTreeMap<i32, i32>>;
+pub type OwnedPartitions = BTreeMap<Uuid, BTreeMap<i32, i32>>;
 
 /// A member's owned partitions, in record form.
-pub(crate) fn to_current(owned: &Owned) -> Vec<current::TopicPartitions> {
+pub(crate) fn to_current(owned: &OwnedPartitions) -> Vec<current::TopicPartitions> {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| current::TopicPartitions {
         topic_id,
         partitions: epochs.keys().copied().collect(),
@@ -25,9 +25,9 @@ pub(crate) fn to_current(owned: &Owned) -> Vec<current::TopicPartitions> {
 }
 
 /// Records that predate per-partition epochs use the member's epoch (KIP-1251).
-pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: i32) -> Owned {
+pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: i32) -> OwnedPartitions {
     let default = member_epoch.max(0);
-    let mut owned = Owned::new();
+    let mut owned = OwnedPartitions::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.unwrap_or_default();
         let whole = epochs.len() == topic.partitions.len();
@@ -42,7 +42,7 @@ pub(crate) fn from_current(topics: Vec<current::TopicPartitions>, member_epoch: 
 }
 
 /// The assignment for a heartbeat response.
-pub(crate) fn to_heartbeat(owned: &Owned) -> consumer_group_heartbeat_response::Assignment {
+pub(crate) fn to_heartbeat(owned: &OwnedPartitions) -> consumer_group_heartbeat_response::Assignment {
     let topic = |(&topic_id, epochs): (&Uuid, &BTreeMap<i32, i32>)| {
         consumer_group_heartbeat_response::TopicPartitions {
             topic_id,
@@ -72,10 +72,10 @@ pub(crate) fn describe<'a>(
 }
 
 /// The owned partitions that a member reports.
-pub(crate) type Reported = [consumer_group_heartbeat_request::TopicPartitions];
+pub(crate) type ReportedPartitions = [consumer_group_heartbeat_request::TopicPartitions];
 
 /// Whether `reported` contains any of `owned`. A member that reports nothing may own all of them.
-pub(crate) fn overlaps(reported: Option<&Reported>, owned: &Owned) -> bool {
+pub(crate) fn overlaps(reported: Option<&ReportedPartitions>, owned: &OwnedPartitions) -> bool {
     let Some(reported) = reported else {
         return true;
     };
@@ -86,7 +86,7 @@ pub(crate) fn overlaps(reported: Option<&Reported>, owned: &Owned) -> bool {
 }
 
 /// Whether `reported` is a subset of `owned`. A member that reports nothing may own anything.
-pub(crate) fn is_within(reported: Option<&Reported>, owned: &Owned) -> bool {
+pub(crate) fn is_within(reported: Option<&ReportedPartitions>, owned: &OwnedPartitions) -> bool {
     let Some(reported) = reported else {
         return false;
     };

@@ -13,7 +13,7 @@ use milena_protocol::{
     encode_versioned,
 };
 
-use crate::consumer::assignment::{Owned, Partitions};
+use crate::consumer::assignment::{OwnedPartitions, Partitions};
 use crate::topics::Topics;
 
 /// The latest known version. Later versions only append fields.
@@ -21,7 +21,7 @@ const VERSION_MAX: i16 = 3;
 
 /// The reason why a member's metadata cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Unusable {
+pub(crate) enum EmbeddedError {
     Malformed,
     /// The user data of the client-side assignor would be lost.
     CustomAssignor,
@@ -37,7 +37,7 @@ pub(crate) struct Subscription {
 
 impl Subscription {
     /// Copies the retained data out of the input.
-    pub(crate) fn read(metadata: &Bytes, topics: &dyn Topics) -> Result<Subscription, Unusable> {
+    pub(crate) fn read(metadata: &Bytes, topics: &dyn Topics) -> Result<Subscription, EmbeddedError> {
         let read: ConsumerProtocolSubscription = read(metadata)?;
         let owned = read.owned_partitions.into_iter().filter_map(|owned| {
             Some(TopicPartitions {
@@ -57,14 +57,14 @@ impl Subscription {
 pub(crate) fn read_assignment(
     assignment: &Bytes,
     topics: &dyn Topics,
-) -> Result<Partitions, Unusable> {
+) -> Result<Partitions, EmbeddedError> {
     let mut partitions = Partitions::new();
     if assignment.is_empty() {
         return Ok(partitions);
     }
     let read: ConsumerProtocolAssignment = read(assignment)?;
     if read.user_data.is_some_and(|data| !data.is_empty()) {
-        return Err(Unusable::CustomAssignor);
+        return Err(EmbeddedError::CustomAssignor);
     }
     for assigned in read.assigned_partitions {
         if let Some(id) = topics.id(&assigned.topic)
@@ -82,7 +82,7 @@ pub(crate) fn write_assignment(
     partitions: impl Iterator<Item = (Uuid, Vec<i32>)>,
     subscription: &Bytes,
     topics: &dyn Topics,
-) -> Result<Bytes, Unusable> {
+) -> Result<Bytes, EmbeddedError> {
     let version = version(subscription)?;
     let named = partitions.filter_map(|(id, partitions)| {
         Some(TopicPartition {
@@ -94,11 +94,11 @@ pub(crate) fn write_assignment(
         assigned_partitions: named.collect(),
         user_data: None,
     };
-    encode_versioned(&assignment, version).map_err(|_| Unusable::Malformed)
+    encode_versioned(&assignment, version).map_err(|_| EmbeddedError::Malformed)
 }
 
 /// A member's owned partitions, for [`write_assignment`].
-pub(crate) fn of_owned(owned: &Owned) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
+pub(crate) fn of_owned(owned: &OwnedPartitions) -> impl Iterator<Item = (Uuid, Vec<i32>)> + '_ {
     let topics = owned.iter();
     topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect()))
 }
@@ -109,16 +109,16 @@ pub(crate) fn of_target(target: &Partitions) -> impl Iterator<Item = (Uuid, Vec<
     topics.map(|(id, partitions)| (*id, partitions.iter().copied().collect()))
 }
 
-fn read<M: Message>(bytes: &Bytes) -> Result<M, Unusable> {
+fn read<M: Message>(bytes: &Bytes) -> Result<M, EmbeddedError> {
     let version = version(bytes)?;
     let mut r = Reader::new(bytes.slice(2..));
-    M::decode(&mut r, version).map_err(|_| Unusable::Malformed)
+    M::decode(&mut r, version).map_err(|_| EmbeddedError::Malformed)
 }
 
-fn version(bytes: &Bytes) -> Result<i16, Unusable> {
+fn version(bytes: &Bytes) -> Result<i16, EmbeddedError> {
     let version = Reader::new(bytes.clone()).i16();
     match version {
         Ok(version) if version >= 0 => Ok(version.min(VERSION_MAX)),
-        _ => Err(Unusable::Malformed),
+        _ => Err(EmbeddedError::Malformed),
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use milena_protocol::{ConsumerGroupTargetAssignmentMetadataValue, Str};
 
-use crate::consumer::assignment::Owned;
+use crate::consumer::assignment::OwnedPartitions;
 use crate::consumer::group::ConsumerGroup;
-use crate::consumer::heartbeat::Change;
+use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
 use crate::consumer::{ConsumerGroups, Write};
 use crate::record::{ConsumerRecord, GroupRecord};
@@ -23,7 +23,7 @@ impl ConsumerGroups {
         for member in members {
             cancel_member_timers(&group.id, &member.id, context);
         }
-        let mut change = Change {
+        let mut change = GroupChange {
             group: group.clone(),
             records: Vec::new(),
             resolve: None,
@@ -83,7 +83,7 @@ impl ConsumerGroups {
     }
 }
 
-impl Change {
+impl GroupChange {
     /// The tombstones of a member, in the order that Kafka's replay requires.
     pub(crate) fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();
@@ -138,7 +138,7 @@ impl ConsumerGroup {
 
 /// A static member that leaves temporarily keeps its partitions, and its replacement may commit for them.
 pub(crate) fn away(member: ConsumerMember) -> ConsumerMember {
-    let mut assigned = Owned::clone(&member.assigned);
+    let mut assigned = OwnedPartitions::clone(&member.assigned);
     for epoch in assigned
         .values_mut()
         .flat_map(|partitions| partitions.values_mut())

@@ -9,9 +9,9 @@ use milena_base::Uuid;
 use milena_protocol::Str;
 
 use crate::assignor::java;
-use crate::consumer::assignment::{Owned, Partitions};
+use crate::consumer::assignment::{OwnedPartitions, Partitions};
 use crate::consumer::member::ConsumerMember;
-use crate::record::{ConsumerRecord, Resolved};
+use crate::record::{ConsumerRecord, ResolvedRegex};
 
 /// The state of a consumer group. A deleted group has no state here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ pub struct ConsumerGroup {
     pub(crate) assignment_timestamp: i64,
     pub(crate) members: OrdMap<Str, Arc<ConsumerMember>>,
     pub(crate) targets: OrdMap<Str, Arc<Partitions>>,
-    pub(crate) resolved: OrdMap<Str, Arc<Resolved>>,
+    pub(crate) resolved: OrdMap<Str, Arc<ResolvedRegex>>,
     /// A record from a release before 4.1 that needs a tombstone.
     pub(crate) has_partition_metadata: bool,
     /// Member ids by instance id.
@@ -72,7 +72,7 @@ pub struct ConsumerGroup {
     pub(crate) regexes: Counts,
     pub(crate) assignors: Counts,
     /// The members in Kafka's order.
-    order: Arc<java::Table>,
+    order: Arc<java::TimelineOrder>,
     pub(crate) classic_members: usize,
     pub(crate) classic_protocols: Counts,
     target_owners: OrdMap<(Uuid, i32), Str>,
@@ -214,7 +214,7 @@ impl ConsumerGroup {
     }
 
     fn assignors_in_order(&self) -> Vec<(Str, usize)> {
-        let mut table = java::Table::default();
+        let mut table = java::TimelineOrder::default();
         self.assignors.keys().for_each(|name| table.put(name));
         let counted = table
             .iter()
@@ -428,7 +428,7 @@ impl ConsumerGroup {
     }
 
     /// A partition is free only if no other member has taken it since.
-    fn give_back(&mut self, owned: &Owned, epoch: i32) {
+    fn give_back(&mut self, owned: &OwnedPartitions, epoch: i32) {
         for (&topic, partitions) in owned {
             for &partition in partitions.keys() {
                 if self.partition_epochs.get(&(topic, partition)) == Some(&epoch) {
@@ -438,7 +438,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn take(&mut self, owned: &Owned, epoch: i32) {
+    fn take(&mut self, owned: &OwnedPartitions, epoch: i32) {
         for (&topic, partitions) in owned {
             for &partition in partitions.keys() {
                 self.partition_epochs.insert((topic, partition), epoch);
@@ -472,7 +472,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn put_resolved(&mut self, regex: Str, value: Option<Resolved>) {
+    fn put_resolved(&mut self, regex: Str, value: Option<ResolvedRegex>) {
         if let Some(old) = self.resolved.remove(&regex) {
             count_regex(&mut self.subscriptions, &old.topics, false);
         }
@@ -493,7 +493,7 @@ impl ConsumerGroup {
             again.put_target(id.clone(), Some(Partitions::clone(target)));
         }
         for (regex, resolved) in &self.resolved {
-            again.put_resolved(regex.clone(), Some(Resolved::clone(resolved)));
+            again.put_resolved(regex.clone(), Some(ResolvedRegex::clone(resolved)));
         }
         assert_eq!(again.static_members, self.static_members);
         assert_eq!(again.subscriptions, self.subscriptions);

@@ -8,19 +8,19 @@ use milena_base::{Uuid, reached};
 use milena_coordinator::RequestContext;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, Str};
 
-use crate::consumer::assignment::{self, Partitions, Reported, is_within};
+use crate::consumer::assignment::{self, Partitions, ReportedPartitions, is_within};
 use crate::consumer::group::{ConsumerGroup, Subscriptions};
 use crate::consumer::member::{ConsumerMember, LEAVE_STATIC_EPOCH, MemberState};
-use crate::consumer::reconcile::Reconciling;
-use crate::consumer::target::{Targeting, is_homogeneous};
-use crate::consumer::{After, ConsumerGroups, Refusal, Resolve, Write};
+use crate::consumer::reconcile::Reconciler;
+use crate::consumer::target::{TargetAssignmentBuilder, is_homogeneous};
+use crate::consumer::{FollowUp, ConsumerGroups, Refusal, ResolveRegexes, Write};
 pub(crate) use crate::kind::JOIN_EPOCH;
 use crate::kind::{check_group_size, instance_in_use, unknown_member, wrong_epoch, wrong_instance};
 use crate::record::{ConsumerRecord, GroupRecord};
 use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// A pending change of a group: its current state and the records so far.
-pub(crate) struct Change {
+pub(crate) struct GroupChange {
     pub(crate) group: Arc<ConsumerGroup>,
     pub(crate) records: Vec<GroupRecord>,
     /// Regular expressions to resolve once this is committed.
@@ -30,14 +30,14 @@ pub(crate) struct Change {
 }
 
 /// A member before and after a request, and its reported partitions.
-pub(crate) struct Changed<'a> {
+pub(crate) struct MemberChange<'a> {
     pub(crate) old: &'a ConsumerMember,
     pub(crate) new: ConsumerMember,
-    pub(crate) reported: Option<&'a Reported>,
+    pub(crate) reported: Option<&'a ReportedPartitions>,
 }
 
 /// The effect of a member's change on the group.
-pub(crate) struct Noted {
+pub(crate) struct EpochUpdate {
     /// The group epoch after the change.
     pub(crate) epoch: i32,
     /// Whether the subscriptions are homogeneous, or `None` if unchanged.
@@ -49,7 +49,7 @@ impl ConsumerGroups {
     /// Applies a member's heartbeat. Returns the member before and after.
     pub(crate) fn heartbeat(
         &mut self,
-        change: &mut Change,
+        change: &mut GroupChange,
         context: &RequestContext,
         request: &ConsumerGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
@@ -69,7 +69,7 @@ impl ConsumerGroups {
         };
         check_epoch(&old, request.member_epoch, reported)?;
         let new = updated_member(&old, context, request);
-        let changed = Changed {
+        let changed = MemberChange {
             old: &old,
             new,
             reported,
@@ -79,14 +79,14 @@ impl ConsumerGroups {
         Ok((old, new))
     }
 
-    pub(crate) fn write_of(&mut self, change: Change, context: &RequestContext) -> Write {
+    pub(crate) fn write_of(&mut self, change: GroupChange, context: &RequestContext) -> Write {
         let write = Write::new(change.records);
         let Some(regexes) = change.resolve else {
             return write;
         };
         let group = change.group.id.clone();
         self.watch.resolving.insert(group.clone());
-        write.after(After::Resolve(Resolve {
+        write.after(FollowUp::ResolveRegexes(ResolveRegexes {
             group,
             regexes,
             authorizer: context.authorizer.clone(),
@@ -129,10 +129,10 @@ impl ConsumerGroups {
     /// Writes the records for a member's change and bumps the group epoch if necessary.
     pub(crate) fn note(
         &mut self,
-        change: &mut Change,
-        changed: &Changed<'_>,
+        change: &mut GroupChange,
+        changed: &MemberChange<'_>,
         context: &mut ShardContext<'_>,
-    ) -> Result<Noted, Refusal> {
+    ) -> Result<EpochUpdate, Refusal> {
         let group = change.group.clone();
         let (old, new) = (changed.old, &changed.new);
         if old != new {
@@ -149,7 +149,7 @@ impl ConsumerGroups {
         };
         let bump = bump || topics_changed;
         let (epoch, homogeneous) = self.update_epoch(change, old, new, bump, context);
-        Ok(Noted {
+        Ok(EpochUpdate {
             epoch,
             homogeneous,
             subscription_changed: if new.uses_classic_protocol() {
@@ -163,9 +163,9 @@ impl ConsumerGroups {
     /// Computes a new target if one is due, then reconciles the member and returns it.
     pub(crate) fn advance(
         &mut self,
-        change: &mut Change,
-        changed: &Changed<'_>,
-        noted: &Noted,
+        change: &mut GroupChange,
+        changed: &MemberChange<'_>,
+        noted: &EpochUpdate,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, Refusal> {
         let (epoch, partitions) = self.update_target(change, changed, noted, context);
@@ -195,7 +195,7 @@ impl ConsumerGroups {
     /// Bumps the group epoch on changes. Topic metadata is checked only if it may have changed.
     fn update_epoch(
         &mut self,
-        change: &mut Change,
+        change: &mut GroupChange,
         old: &ConsumerMember,
         new: &ConsumerMember,
         bump: bool,
@@ -231,9 +231,9 @@ impl ConsumerGroups {
 
     fn update_target(
         &self,
-        change: &mut Change,
-        changed: &Changed<'_>,
-        noted: &Noted,
+        change: &mut GroupChange,
+        changed: &MemberChange<'_>,
+        noted: &EpochUpdate,
         context: &ShardContext<'_>,
     ) -> (i32, Arc<Partitions>) {
         let group = change.group.clone();
@@ -244,7 +244,7 @@ impl ConsumerGroups {
         }
         let preferred = group.preferred_assignor_with(old, new);
         let preferred = preferred.and_then(|name| crate::assignor::Assignor::named(&name));
-        let targeting = Targeting {
+        let targeting = TargetAssignmentBuilder {
             group: &group,
             topics: &*self.topics,
             epoch,
@@ -266,14 +266,14 @@ impl ConsumerGroups {
 
     pub(crate) fn reconcile(
         &self,
-        change: &mut Change,
+        change: &mut GroupChange,
         member: &ConsumerMember,
         target: &Target<'_>,
-        reported: Option<&Reported>,
+        reported: Option<&ReportedPartitions>,
         context: &mut ShardContext<'_>,
     ) -> Result<ConsumerMember, Refusal> {
         let group = change.group.clone();
-        let reconciling = Reconciling {
+        let reconciling = Reconciler {
             group: &group,
             topics: &*self.topics,
             target_epoch: target.epoch,
@@ -376,7 +376,7 @@ pub(crate) fn dynamic_member(
 /// A rejoining static member replaces the one that left with its instance id. If that member has not left, the join
 /// fails, unless either uses the classic protocol.
 pub(crate) fn static_member(
-    change: &mut Change,
+    change: &mut GroupChange,
     member_id: &Str,
     instance_id: &Str,
     joins: bool,
@@ -419,7 +419,7 @@ pub(crate) fn known_static_member(
 fn check_epoch(
     member: &ConsumerMember,
     epoch: i32,
-    reported: Option<&Reported>,
+    reported: Option<&ReportedPartitions>,
 ) -> Result<(), Refusal> {
     let late = epoch == member.previous_epoch && is_within(reported, &member.assigned);
     if epoch == JOIN_EPOCH || epoch == member.epoch {

@@ -6,19 +6,19 @@ use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::ConsumerMember;
-use crate::kind::{Committing, ExpiresSince, GroupKind};
+use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
 use crate::record::GroupRecord;
 
 /// Which partitions a member may commit for.
-enum Committer<'a> {
+enum CommitScope<'a> {
     Any,
     /// The member's epoch has advanced: only partitions that it has owned since this epoch or earlier (KIP-1251).
-    Since(&'a ConsumerMember, i32),
+    OwnedSince(&'a ConsumerMember, i32),
 }
 
-impl Committer<'_> {
+impl CommitScope<'_> {
     fn check(&self, topic: Uuid, partition: i32) -> Result<(), ErrorCode> {
-        let Committer::Since(member, epoch) = self else {
+        let CommitScope::OwnedSince(member, epoch) = self else {
             return Ok(());
         };
         match member.partition_epoch(topic, partition) {
@@ -37,9 +37,9 @@ fn stale(member: &ConsumerMember) -> ErrorCode {
 }
 
 impl ConsumerGroup {
-    fn committer(&self, commit: &Committing<'_>) -> Result<Committer<'_>, ErrorCode> {
+    fn committer(&self, commit: &CommitAttempt<'_>) -> Result<CommitScope<'_>, ErrorCode> {
         if commit.skips_member_validation(self.is_empty()) {
-            return Ok(Committer::Any);
+            return Ok(CommitScope::Any);
         }
         let request = commit.request;
         let (member_id, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
@@ -48,9 +48,9 @@ impl ConsumerGroup {
             return Err(ErrorCode::UnsupportedVersion);
         }
         match epoch.cmp(&member.epoch) {
-            std::cmp::Ordering::Equal => Ok(Committer::Any),
+            std::cmp::Ordering::Equal => Ok(CommitScope::Any),
             std::cmp::Ordering::Greater => Err(stale(member)),
-            std::cmp::Ordering::Less => Ok(Committer::Since(member, epoch)),
+            std::cmp::Ordering::Less => Ok(CommitScope::OwnedSince(member, epoch)),
         }
     }
 }
@@ -77,8 +77,8 @@ impl GroupKind for ConsumerGroup {
     }
 
     /// Each offset's retention starts at its own commit. Subscribed topics are checked separately.
-    fn offsets_expire_since(&self) -> Option<ExpiresSince> {
-        Some(ExpiresSince::Commit)
+    fn offsets_expire_since(&self) -> Option<RetentionStart> {
+        Some(RetentionStart::Commit)
     }
 
     fn may_be_forgotten(&self) -> bool {
@@ -93,7 +93,7 @@ impl GroupKind for ConsumerGroup {
         }
     }
 
-    fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode> {
+    fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
         let committer = self.committer(commit)?;
         for topic in &commit.request.topics {
             // Requests before v10 and transactional commits carry only topic names.

@@ -10,7 +10,7 @@ use milena_protocol::{
     consumer_group_describe_response as describe,
 };
 
-use crate::consumer::assignment::{self, Owned, Partitions};
+use crate::consumer::assignment::{self, OwnedPartitions, Partitions};
 pub use crate::kind::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH};
 use crate::topics::Topics;
 
@@ -62,8 +62,8 @@ pub struct ConsumerMember {
     /// Empty and null both mean none.
     pub regex: Option<Str>,
     pub assignor: Option<Str>,
-    pub assigned: Arc<Owned>,
-    pub pending_revocation: Arc<Owned>,
+    pub assigned: Arc<OwnedPartitions>,
+    pub pending_revocation: Arc<OwnedPartitions>,
     /// Present for members that use the classic protocol.
     pub classic: Option<Arc<ClassicMemberMetadata>>,
 }
@@ -110,7 +110,7 @@ impl ConsumerMember {
 
     /// The epoch in which a partition, assigned or pending revocation, was assigned to it.
     pub(crate) fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
-        let of = |owned: &Owned| owned.get(&topic)?.get(&partition).copied();
+        let of = |owned: &OwnedPartitions| owned.get(&topic)?.get(&partition).copied();
         of(&self.assigned).or_else(|| of(&self.pending_revocation))
     }
 

@@ -23,7 +23,7 @@ mod regexes;
 mod target;
 mod watch;
 
-pub use assignment::{Owned, Partitions};
+pub use assignment::{OwnedPartitions, Partitions};
 pub use group::{ConsumerGroup, ConsumerState};
 pub use member::{ConsumerMember, LEAVE_EPOCH, LEAVE_STATIC_EPOCH, MemberState};
 
@@ -38,17 +38,17 @@ pub(crate) use crate::kind::{Refusal, refuse};
 use crate::record::GroupRecord;
 use crate::topics::Topics;
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
 
 /// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
-pub enum After {
-    Resolve(Resolve),
+pub enum FollowUp {
+    ResolveRegexes(ResolveRegexes),
 }
 
 /// A request to resolve a group's regular expressions against the cluster's topics.
 #[derive(Debug)]
-pub struct Resolve {
+pub struct ResolveRegexes {
     pub(crate) group: Str,
     regexes: BTreeSet<Str>,
     /// The permissions of the member whose request triggered this. As in Kafka, only topics that it may describe are
@@ -60,7 +60,7 @@ pub struct Resolve {
 pub(crate) struct ConsumerGroups {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
-    watch: watch::Watch,
+    watch: watch::TopicCache,
 }
 
 impl ConsumerGroups {
@@ -71,7 +71,7 @@ impl ConsumerGroups {
         ConsumerGroups {
             config,
             topics,
-            watch: watch::Watch::default(),
+            watch: watch::TopicCache::default(),
         }
     }
 }

@@ -7,23 +7,23 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
 
-use crate::consumer::assignment::{Owned, Partitions, Reported, overlaps};
+use crate::consumer::assignment::{OwnedPartitions, Partitions, ReportedPartitions, overlaps};
 use crate::consumer::group::ConsumerGroup;
 use crate::consumer::member::{ConsumerMember, MemberState};
 use crate::topics::Topics;
 
 /// The inputs of a reconciliation step.
-pub(crate) struct Reconciling<'a> {
+pub(crate) struct Reconciler<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a Partitions,
     pub(crate) subscription_changed: bool,
     /// The owned partitions that the member reports.
-    pub(crate) reported: Option<&'a Reported>,
+    pub(crate) reported: Option<&'a ReportedPartitions>,
 }
 
-impl Reconciling<'_> {
+impl Reconciler<'_> {
     /// Returns the member after the step, unchanged if there is nothing to do.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ impl Reconciling<'_> {
     /// The target is unchanged, but partitions of unsubscribed topics are revoked immediately.
     fn drop_unsubscribed(&self, member: &ConsumerMember) -> ConsumerMember {
         let subscribed = self.subscribed(member);
-        let (kept, dropped): (Owned, Owned) = member
+        let (kept, dropped): (OwnedPartitions, OwnedPartitions) = member
             .assigned
             .iter()
             .map(|(topic, partitions)| (*topic, partitions.clone()))
@@ -70,7 +70,7 @@ impl Reconciling<'_> {
         if dropped.is_empty() {
             return member.clone();
         }
-        let mut pending = Owned::clone(&member.pending_revocation);
+        let mut pending = OwnedPartitions::clone(&member.pending_revocation);
         for (topic, partitions) in dropped {
             pending.entry(topic).or_default().extend(partitions);
         }
@@ -93,8 +93,8 @@ impl Reconciling<'_> {
     fn next(&self, member: &ConsumerMember, epoch: i32) -> ConsumerMember {
         let subscribed = self.subscribed(member);
         let empty = BTreeSet::new();
-        let mut kept = Owned::new();
-        let mut revoked = Owned::new();
+        let mut kept = OwnedPartitions::new();
+        let mut revoked = OwnedPartitions::new();
         for (topic, partitions) in member.assigned.iter() {
             let target = self
                 .target
@@ -132,7 +132,7 @@ impl Reconciling<'_> {
         &self,
         member: &ConsumerMember,
         subscribed: &BTreeSet<Uuid>,
-        kept: &mut Owned,
+        kept: &mut OwnedPartitions,
     ) -> bool {
         let mut unreleased = false;
         let target = self
@@ -162,7 +162,7 @@ impl Reconciling<'_> {
     }
 }
 
-fn put(owned: &mut Owned, topic: Uuid, partitions: BTreeMap<i32, i32>) {
+fn put(owned: &mut OwnedPartitions, topic: Uuid, partitions: BTreeMap<i32, i32>) {
     if !partitions.is_empty() {
         owned.insert(topic, partitions);
     }

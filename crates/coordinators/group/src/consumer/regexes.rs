@@ -8,11 +8,11 @@ use milena_base::{ErrorCode, Now};
 use milena_protocol::Str;
 
 use crate::consumer::group::{ConsumerGroup, count_regex};
-use crate::consumer::heartbeat::Change;
+use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::regex::Regex;
-use crate::consumer::{ConsumerGroups, Refusal, Resolve, Write, refuse};
-use crate::record::{ConsumerRecord, Resolved};
+use crate::consumer::{ConsumerGroups, Refusal, ResolveRegexes, Write, refuse};
+use crate::record::{ConsumerRecord, ResolvedRegex};
 use crate::context::ShardContext;
 
 /// The minimum interval between two resolutions for one group.
@@ -31,7 +31,7 @@ impl ConsumerGroups {
     /// Returns `INVALID_REGULAR_EXPRESSION` for an invalid expression that is new to the group.
     pub(crate) fn update_regexes(
         &mut self,
-        change: &mut Change,
+        change: &mut GroupChange,
         old: &ConsumerMember,
         new: &ConsumerMember,
         now: Now,
@@ -92,7 +92,7 @@ impl ConsumerGroups {
     /// Matches all topics and writes the resolved regular expressions.
     pub(crate) fn resolve_regexes(
         &mut self,
-        resolve: &Resolve,
+        resolve: &ResolveRegexes,
         group: Option<Arc<ConsumerGroup>>,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
@@ -114,7 +114,7 @@ impl ConsumerGroups {
             if let Some(authorizer) = &resolve.authorizer {
                 topics.retain(|topic| authorizer.may_describe(topic));
             }
-            let new = Resolved {
+            let new = ResolvedRegex {
                 topics: Arc::new(topics),
                 version,
                 timestamp: context.now.wall.0,

@@ -10,7 +10,7 @@ use crate::consumer::assignment::Partitions;
 use crate::consumer::group::{ConsumerGroup, Counts, Subscriptions};
 use crate::consumer::member::ConsumerMember;
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::topics::{Ids, Topics};
+use crate::topics::{TopicIdResolver, Topics};
 
 /// Whether all members have the same subscription, either only by names or only by one regular expression.
 pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: usize) -> bool {
@@ -24,7 +24,7 @@ pub(crate) fn is_homogeneous(regexes: &Counts, topics: &Subscriptions, members: 
 }
 
 /// The inputs of the assignment.
-pub(crate) struct Targeting<'a> {
+pub(crate) struct TargetAssignmentBuilder<'a> {
     pub(crate) group: &'a ConsumerGroup,
     pub(crate) topics: &'a dyn Topics,
     pub(crate) epoch: i32,
@@ -41,7 +41,7 @@ struct Members<'a> {
     target: Option<&'a Arc<Partitions>>,
 }
 
-impl Targeting<'_> {
+impl TargetAssignmentBuilder<'_> {
     /// Appends the records and returns the target of the new or changed member.
     pub(crate) fn assign(
         &self,
@@ -49,7 +49,7 @@ impl Targeting<'_> {
         records: &mut Vec<GroupRecord>,
     ) -> Arc<Partitions> {
         let members = self.members_with(member);
-        let mut ids = Ids::new(self.topics);
+        let mut ids = TopicIdResolver::new(self.topics);
         let specs: Vec<MemberSpec> = members
             .all
             .iter()

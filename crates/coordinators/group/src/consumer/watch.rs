@@ -12,12 +12,12 @@ use crate::config::ConsumerGroupSettings;
 use crate::consumer::ConsumerGroups;
 use crate::consumer::group::ConsumerGroup;
 use crate::kind::GroupKind;
-use crate::topics::Seen;
+use crate::topics::MetadataCache;
 
 /// Topic state that is kept outside the groups.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
-    pub(crate) seen: Seen,
+pub(crate) struct TopicCache {
+    pub(crate) seen: MetadataCache,
     /// Groups whose regular expressions are about to be resolved.
     pub(crate) resolving: BTreeSet<Str>,
     /// The latest metadata version that added topics.
@@ -27,9 +27,9 @@ pub(crate) struct Watch {
 impl ConsumerGroups {
     /// Resets the state after the partition is loaded.
     pub(crate) fn begin(&mut self) {
-        self.watch = Watch {
+        self.watch = TopicCache {
             newest_topics: self.topics.version(),
-            ..Watch::default()
+            ..TopicCache::default()
         };
     }
 

@@ -7,12 +7,12 @@ use milena_protocol::offset_commit_response::{
 };
 use milena_protocol::{OffsetCommitResponse, OffsetCommitValue};
 
-use crate::kind::Committing;
+use crate::kind::CommitAttempt;
 use crate::record::{GroupRecord, OffsetKey};
 
 /// Returns the records of a commit and its response.
 pub(crate) fn commit(
-    commit: &Committing<'_>,
+    commit: &CommitAttempt<'_>,
     now: Now,
 ) -> (Vec<GroupRecord>, OffsetCommitResponse) {
     let expire_timestamp = match commit.request.retention_time_ms {

@@ -3,7 +3,7 @@
 use milena_base::{Plant, planted, reached};
 use milena_protocol::Str;
 
-use crate::kind::{ExpiresSince, GroupKind};
+use crate::kind::{RetentionStart, GroupKind};
 use crate::offsets::{CommittedOffset, Offsets};
 use crate::record::GroupRecord;
 
@@ -36,13 +36,13 @@ impl Offsets {
 }
 
 impl CommittedOffset {
-    fn is_expired(&self, since: ExpiresSince, retention_ms: i64, wall_ms: i64) -> bool {
+    fn is_expired(&self, since: RetentionStart, retention_ms: i64, wall_ms: i64) -> bool {
         if self.expire_timestamp != -1 || planted(Plant::Kafka8069) {
             return wall_ms >= self.expire_timestamp;
         }
         let base = match since {
-            ExpiresSince::Commit => self.commit_timestamp,
-            ExpiresSince::Empty(since) => since,
+            RetentionStart::Commit => self.commit_timestamp,
+            RetentionStart::Empty(since) => since,
         };
         wall_ms.saturating_sub(base) >= retention_ms
     }

@@ -24,7 +24,7 @@ use crate::assignor::Partitions;
 
 /// The topics that a regular expression matched when it was last resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Resolved {
+pub struct ResolvedRegex {
     pub topics: Arc<BTreeSet<Str>>,
     /// The offset of the metadata image that was used.
     pub version: i64,
@@ -32,9 +32,9 @@ pub struct Resolved {
     pub timestamp: i64,
 }
 
-impl Resolved {
-    pub(crate) fn from_record(value: ConsumerGroupRegularExpressionValue) -> Resolved {
-        Resolved {
+impl ResolvedRegex {
+    pub(crate) fn from_record(value: ConsumerGroupRegularExpressionValue) -> ResolvedRegex {
+        ResolvedRegex {
             topics: Arc::new(value.topics.iter().map(Str::detached).collect()),
             version: value.version,
             timestamp: value.timestamp,
@@ -60,7 +60,7 @@ pub enum ConsumerRecord {
     TargetMetadata(Option<ConsumerGroupTargetAssignmentMetadataValue>),
     Target(Str, Option<Partitions>),
     Current(Str, Option<Box<ConsumerGroupCurrentMemberAssignmentValue>>),
-    Regex(Str, Option<Resolved>),
+    Regex(Str, Option<ResolvedRegex>),
 }
 
 impl ConsumerRecord {
@@ -90,7 +90,7 @@ impl ConsumerRecord {
             }
             ConsumerRecord::Current(_, value) => written(value.as_deref()),
             ConsumerRecord::Regex(_, value) => {
-                written(value.as_ref().map(Resolved::to_record).as_ref())
+                written(value.as_ref().map(ResolvedRegex::to_record).as_ref())
             }
         };
         Ok(KeyValue {
@@ -173,7 +173,7 @@ impl ConsumerRecord {
                 (&key.group_id, record)
             }
             Key::ConsumerGroupRegularExpression(key) => {
-                let value = take!(value, ConsumerGroupRegularExpression).map(Resolved::from_record);
+                let value = take!(value, ConsumerGroupRegularExpression).map(ResolvedRegex::from_record);
                 let regex = key.regular_expression.detached();
                 (&key.group_id, ConsumerRecord::Regex(regex, value))
             }

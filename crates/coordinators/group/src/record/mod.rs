@@ -29,7 +29,7 @@ use milena_protocol::{
 
 use crate::assignor::Partitions;
 
-pub use consumer::{ConsumerRecord, Resolved};
+pub use consumer::{ConsumerRecord, ResolvedRegex};
 pub(crate) use older::{SeenVersions, ValueVersions};
 pub use share::{NamedPartitions, ShareAssignment, ShareGroupRecord, ShareTopics};
 pub use streams::{CurrentTasks, StreamsRecord};

@@ -21,17 +21,17 @@ use crate::config::MigrationPolicy;
 use crate::consumer::Refusal;
 use crate::consumer::embedded::{self, Subscription};
 use crate::consumer::group::ConsumerGroup;
-use crate::consumer::heartbeat::{Change, Changed, Target, dynamic_member, static_member};
+use crate::consumer::heartbeat::{GroupChange, MemberChange, Target, dynamic_member, static_member};
 use crate::consumer::member::{ConsumerMember, MemberState};
-use crate::joining::{CONSUMER_PROTOCOL_TYPE, Joining, MEMBER_ID_REQUIRED_FROM};
+use crate::joining::{CONSUMER_PROTOCOL_TYPE, JoinAttempt, MEMBER_ID_REQUIRED_MIN_VERSION};
 use crate::shard::migrate::Downgrade;
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::context::{Timer, ShardContext, after_ms};
 
 impl GroupShard {
     pub(crate) fn join_consumer(
         &mut self,
-        joining: &Joining<'_>,
+        joining: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match self.decide_join(joining, context) {
@@ -46,7 +46,7 @@ impl GroupShard {
     /// An error includes the member id for the response.
     fn decide_join(
         &mut self,
-        joining: &Joining<'_>,
+        joining: &JoinAttempt<'_>,
         context: &mut ShardContext<'_>,
     ) -> Result<Write, (Str, ErrorCode)> {
         let request = joining.request;
@@ -70,7 +70,7 @@ impl GroupShard {
             return Err((Str::EMPTY, ErrorCode::InconsistentGroupProtocol));
         }
         let named = instance_id.is_some() || !unknown;
-        if !named && joining.context.api_version >= MEMBER_ID_REQUIRED_FROM {
+        if !named && joining.context.api_version >= MEMBER_ID_REQUIRED_MIN_VERSION {
             return Err((member_id, ErrorCode::MemberIdRequired));
         }
         let old = match instance_id {
@@ -83,8 +83,8 @@ impl GroupShard {
 
     fn take_in(
         &mut self,
-        mut change: Change,
-        joining: &Joining<'_>,
+        mut change: GroupChange,
+        joining: &JoinAttempt<'_>,
         old: &ConsumerMember,
         context: &mut ShardContext<'_>,
     ) -> Result<Write, Refusal> {
@@ -97,7 +97,7 @@ impl GroupShard {
         let replaced = replaced
             .filter(|member| self.may_downgrade(&group, std::slice::from_ref(member), true));
         let owned = subscription.owned.clone();
-        let changed = Changed {
+        let changed = MemberChange {
             old,
             new: member_of(old, joining, subscription),
             reported: Some(&owned),
@@ -131,7 +131,7 @@ impl GroupShard {
         let sync = Timer::ClassicSync(group.id.clone(), new.id.clone());
         context.schedule(sync, after_ms(context.now, joining.rebalance_timeout_ms()));
         let write = self.consumer.write_of(change, joining.context);
-        let write = write.map_after(After::Consumer);
+        let write = write.map_after(FollowUp::Consumer);
         Ok(write.respond(joining.ticket, joined(&new)))
     }
 
@@ -254,7 +254,7 @@ fn supports(group: &ConsumerGroup, request: &JoinGroupRequest) -> bool {
 
 fn member_of(
     old: &ConsumerMember,
-    joining: &Joining<'_>,
+    joining: &JoinAttempt<'_>,
     subscription: Subscription,
 ) -> ConsumerMember {
     let request = joining.request;

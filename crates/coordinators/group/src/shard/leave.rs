@@ -11,7 +11,7 @@ use crate::consumer::heartbeat::{dynamic_member, known_static_member};
 use crate::consumer::{ConsumerGroup, ConsumerMember, LEAVE_STATIC_EPOCH, MemberState, Refusal};
 use crate::record::ConsumerRecord;
 use crate::shard::migrate::Downgrade;
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::context::ShardContext;
 
 impl GroupShard {
@@ -67,7 +67,7 @@ impl GroupShard {
             }
         }
         let write = self.consumer.fence(group, &members, context);
-        write.map_after(After::Consumer)
+        write.map_after(FollowUp::Consumer)
     }
 
     /// Fences a member whose session, join or sync timeout has expired.

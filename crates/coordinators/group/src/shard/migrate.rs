@@ -14,15 +14,15 @@ use milena_protocol::consumer_group_member_metadata_value::{
 };
 
 use crate::classic::{ClassicGroup, Member, Protocol};
-use crate::consumer::assignment::{Owned, Partitions};
-use crate::consumer::embedded::{self, Subscription, Unusable};
+use crate::consumer::assignment::{OwnedPartitions, Partitions};
+use crate::consumer::embedded::{self, Subscription, EmbeddedError};
 use crate::consumer::fence::cancel_member_timers;
 use crate::consumer::group::ConsumerGroup;
-use crate::consumer::heartbeat::Change;
+use crate::consumer::heartbeat::GroupChange;
 use crate::consumer::member::ConsumerMember;
 use crate::consumer::{Refusal, refuse};
 use crate::record::{ConsumerRecord, GroupRecord};
-use crate::shard::{After, Group, GroupShard, Write};
+use crate::shard::{FollowUp, Group, GroupShard, Write};
 use crate::topics::Topics;
 use crate::context::{Timer, ShardContext};
 
@@ -39,7 +39,7 @@ impl GroupShard {
     // From classic to consumer.
 
     /// Returns the request's group, creating it if a member joins a group that does not exist.
-    pub(crate) fn consumer_group_for(&mut self, id: &Str, joins: bool) -> Result<Change, Refusal> {
+    pub(crate) fn consumer_group_for(&mut self, id: &Str, joins: bool) -> Result<GroupChange, Refusal> {
         let mut records = Vec::new();
         let new = || Arc::new(ConsumerGroup::new(id.detached()));
         let group = match self.groups.get(id) {
@@ -64,7 +64,7 @@ impl GroupShard {
                 return refuse(ErrorCode::GroupIdNotFound, reason);
             }
         };
-        Ok(Change {
+        Ok(GroupChange {
             group,
             records,
             resolve: None,
@@ -74,7 +74,7 @@ impl GroupShard {
 
     /// # Errors
     /// Returns `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
-    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<Change, Refusal> {
+    pub(crate) fn upgrade(&mut self, classic: &ClassicGroup) -> Result<GroupChange, Refusal> {
         let no = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}.",
@@ -95,10 +95,10 @@ impl GroupShard {
         }
         let members = match members_of(classic, &*self.topics) {
             Ok(members) => members,
-            Err(Unusable::Malformed) => {
+            Err(EmbeddedError::Malformed) => {
                 return no("the embedded consumer protocol is malformed");
             }
-            Err(Unusable::CustomAssignor) => {
+            Err(EmbeddedError::CustomAssignor) => {
                 return no(
                     "an unsupported custom assignor is in use. Please refer to the documentation or switch to a \
                      default assignor before re-attempting the upgrade",
@@ -108,7 +108,7 @@ impl GroupShard {
         Ok(self.upgraded(classic, members))
     }
 
-    fn upgraded(&mut self, classic: &ClassicGroup, members: Vec<ConsumerMember>) -> Change {
+    fn upgraded(&mut self, classic: &ClassicGroup, members: Vec<ConsumerMember>) -> GroupChange {
         let mut group = ConsumerGroup::new(classic.id.clone());
         let mut records = vec![GroupRecord::classic_tombstone(&classic.id)];
         let mut put = |group: &mut ConsumerGroup, record: ConsumerRecord| {
@@ -140,7 +140,7 @@ impl GroupShard {
                 ConsumerRecord::Current(member.id.clone(), value),
             );
         }
-        Change {
+        GroupChange {
             group: Arc::new(group),
             records,
             resolve: None,
@@ -234,7 +234,7 @@ impl GroupShard {
             }
         }
         let write = Write::new(records).without_replay();
-        Ok(write.after(After::Downgraded(group.clone())))
+        Ok(write.after(FollowUp::Downgraded(group.clone())))
     }
 
     /// The write failed, so the group reverts to its previous type.
@@ -269,15 +269,15 @@ impl GroupShard {
 fn members_of(
     classic: &ClassicGroup,
     topics: &dyn Topics,
-) -> Result<Vec<ConsumerMember>, Unusable> {
+) -> Result<Vec<ConsumerMember>, EmbeddedError> {
     let protocol = classic.protocol_name.clone();
     // No protocol is selected before the first generation.
     let protocol = protocol.or_else(|| classic.select_protocol());
-    let protocol = protocol.ok_or(Unusable::Malformed)?;
+    let protocol = protocol.ok_or(EmbeddedError::Malformed)?;
     let mut taken: BTreeSet<(Uuid, i32)> = BTreeSet::new();
     let mut members = Vec::with_capacity(classic.members.len());
     for member in classic.members.values() {
-        let metadata = member.metadata(&protocol).ok_or(Unusable::Malformed)?;
+        let metadata = member.metadata(&protocol).ok_or(EmbeddedError::Malformed)?;
         let subscription = Subscription::read(metadata, topics)?;
         let assigned = embedded::read_assignment(&member.assignment, topics)?;
         let each = assigned
@@ -286,7 +286,7 @@ fn members_of(
         for partition in each {
             if !taken.insert(partition) {
                 // No server-side assignor assigns a partition to several members.
-                return Err(Unusable::CustomAssignor);
+                return Err(EmbeddedError::CustomAssignor);
             }
         }
         members.push(consumer_member(classic, member, subscription, &assigned));
@@ -322,7 +322,7 @@ fn consumer_member(
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
         topics: Arc::new(subscription.topics),
-        assigned: Arc::new(owned.collect::<Owned>()),
+        assigned: Arc::new(owned.collect::<OwnedPartitions>()),
         classic: Some(Arc::new(metadata)),
         ..ConsumerMember::new(member.id.clone())
     }
@@ -340,7 +340,7 @@ fn classic_of(
     change: &Downgrade<'_>,
     topics: &dyn Topics,
     context: &ShardContext<'_>,
-) -> Result<ClassicGroup, Unusable> {
+) -> Result<ClassicGroup, EmbeddedError> {
     let group = change.group;
     let mut classic = ClassicGroup::stable(group.id.clone(), group.epoch, context.now.wall.0);
     let leaving: BTreeSet<&Str> = change.leaving.iter().map(|member| &member.id).collect();
@@ -365,8 +365,8 @@ fn classic_of(
     Ok(classic)
 }
 
-fn classic_member(member: &ConsumerMember) -> Result<Member, Unusable> {
-    let classic = member.classic.as_ref().ok_or(Unusable::Malformed)?;
+fn classic_member(member: &ConsumerMember) -> Result<Member, EmbeddedError> {
+    let classic = member.classic.as_ref().ok_or(EmbeddedError::Malformed)?;
     let protocols = classic.supported_protocols.iter().map(|protocol| Protocol {
         name: protocol.name.clone(),
         metadata: protocol.metadata.clone(),

@@ -32,9 +32,9 @@ use crate::streams::{StreamsGroup, StreamsGroups};
 use crate::topics::Topics;
 use crate::context::{StateTask, Timer, ShardContext};
 
-pub use seen::SeenGroup;
+pub use seen::GroupSummary;
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
 
 /// A group of any kind.
 #[derive(Clone, Debug)]
@@ -58,16 +58,16 @@ impl Group {
 
 /// The follow-up action after a write is committed or has failed.
 #[derive(Debug)]
-pub enum After {
+pub enum FollowUp {
     /// A group was written for the first time. If the write fails, the group is removed.
     Created {
         group: Str,
         ticket: Ticket<JoinGroupResponse>,
         replaced: Option<Group>,
     },
-    Classic(Str, classic::After),
-    Consumer(consumer::After),
-    Share(share::After),
+    Classic(Str, classic::FollowUp),
+    Consumer(consumer::FollowUp),
+    Share(share::FollowUp),
     /// A consumer group was downgraded. This is its previous state.
     Downgraded(Arc<ConsumerGroup>),
 }
@@ -82,7 +82,7 @@ pub struct GroupShared {
 
 /// The committed state, for responses that are sent immediately.
 #[derive(Clone, Debug, Default)]
-pub struct Committed {
+pub struct CommittedState {
     /// The ids of committed groups. Membership changes are soft state and are read at their latest value.
     pub groups: OrdSet<Str>,
     /// Consumer groups. Their entire state is replicated.
@@ -200,7 +200,7 @@ impl GroupShard {
     pub(crate) fn committed_group<'a>(
         &'a self,
         id: &Str,
-        committed: &'a Committed,
+        committed: &'a CommittedState,
     ) -> Option<&'a dyn GroupKind> {
         if let Some(group) = committed.consumers.get(id) {
             return Some(&**group);
@@ -223,7 +223,7 @@ impl GroupShard {
     ) -> Option<Write> {
         let config = self.config.clone();
         let write = decide(self.classic_mut(&id)?, &config)?;
-        Some(write.map_after(|after| After::Classic(id, after)))
+        Some(write.map_after(|after| FollowUp::Classic(id, after)))
     }
 
     /// Writes tombstones for expired offsets, and deletes empty groups that have no offsets left.
@@ -355,9 +355,9 @@ impl Shard for GroupShard {
     type Shared = GroupShared;
     type Record = GroupRecord;
     type Timer = Timer;
-    type After = After;
+    type FollowUp = FollowUp;
     type Task = StateTask;
-    type Snapshot = Committed;
+    type Snapshot = CommittedState;
 
     fn new(index: i32, shared: &GroupShared) -> GroupShard {
         let GroupShared { config, topics } = shared;
@@ -426,12 +426,12 @@ impl Shard for GroupShard {
 
     fn after(
         &mut self,
-        after: After,
+        after: FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) -> Option<Write> {
         match after {
-            After::Created {
+            FollowUp::Created {
                 group,
                 ticket,
                 replaced,
@@ -440,19 +440,19 @@ impl Shard for GroupShard {
                 self.created(&group, ticket, replaced, error, context);
                 None
             }
-            After::Classic(id, after) => {
+            FollowUp::Classic(id, after) => {
                 self.classic(id, |group, config| group.after(after, result, config, context))
             }
-            After::Consumer(consumer::After::Resolve(resolve)) => {
+            FollowUp::Consumer(consumer::FollowUp::ResolveRegexes(resolve)) => {
                 let group = self.consumer_group(&resolve.group);
                 let write = self.consumer.resolve_regexes(&resolve, group, result, context);
-                Some(write?.map_after(After::Consumer))
+                Some(write?.map_after(FollowUp::Consumer))
             }
-            After::Share(after) => {
+            FollowUp::Share(after) => {
                 self.share.after(after, result, context);
                 None
             }
-            After::Downgraded(group) => {
+            FollowUp::Downgraded(group) => {
                 let error = result.err()?;
                 self.undo_downgrade(group, error, context);
                 None
@@ -530,8 +530,8 @@ impl Shard for GroupShard {
         }
     }
 
-    fn snapshot(&self) -> Committed {
-        Committed {
+    fn snapshot(&self) -> CommittedState {
+        CommittedState {
             groups: self.known.clone(),
             consumers: self.consumers.clone(),
             shares: self.shares.clone(),

@@ -3,13 +3,13 @@
 use milena_base::Instant;
 use milena_protocol::Str;
 
-use crate::shard::{Committed, GroupShard};
+use crate::shard::{CommittedState, GroupShard};
 
 const HOUR_NANOS: u64 = 3_600_000_000_000;
 
 /// A group as ListGroups reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SeenGroup {
+pub struct GroupSummary {
     pub id: Str,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
@@ -23,13 +23,13 @@ impl GroupShard {
     /// The groups that are committed.
     pub fn seen<'a>(
         &'a self,
-        committed: &'a Committed,
+        committed: &'a CommittedState,
         now: Instant,
-    ) -> impl Iterator<Item = SeenGroup> + 'a {
+    ) -> impl Iterator<Item = GroupSummary> + 'a {
         let an_hour_ago = Instant(now.0.saturating_sub(HOUR_NANOS));
         self.groups.keys().filter_map(move |id| {
             let group = self.committed_group(id, committed)?;
-            Some(SeenGroup {
+            Some(GroupSummary {
                 id: id.clone(),
                 kind: group.type_name(),
                 state: group.state_name(),

@@ -9,7 +9,7 @@ use milena_protocol::delete_groups_response::DeletableGroupResult;
 
 use crate::kind::{GroupKind, Refusal, refuse};
 use crate::record::{GroupRecord, ShareTopics};
-use crate::shard::{After, GroupShard, Write};
+use crate::shard::{FollowUp, GroupShard, Write};
 use crate::share::{ShareGroup, StateCallback, each};
 use crate::topics::DeletedTopic;
 use crate::context::{StateOperation, ShardContext};
@@ -50,7 +50,7 @@ impl GroupShard {
         let member = group.members.get(member_id)?;
         tracing::info!(group = %group_id, member = %member_id, "member is fenced: its session timed out");
         let write = self.share.remove(&group, member, context);
-        Some(write.map_after(After::Share))
+        Some(write.map_after(FollowUp::Share))
     }
 
     /// A share group is deleted after its states in the share coordinator. Returns `None` if it has none or is not a
@@ -87,7 +87,7 @@ impl GroupShard {
             .map(|of| (of, StateOperation::Delete));
         let callback = StateCallback::GroupDeleted(ticket, id.clone());
         let write = self.share.request_after_commit(id, records, operations.collect(), callback);
-        Some(write.map_after(After::Share))
+        Some(write.map_after(FollowUp::Share))
     }
 
     /// The share coordinator removes the states of deleted topics itself.

@@ -9,7 +9,7 @@ use milena_protocol::Str;
 use crate::kind::{Refusal, refuse};
 use crate::record::GroupRecord;
 use crate::shard::{Group, GroupShard, Write};
-use crate::streams::{self, Change, StreamsGroup};
+use crate::streams::{self, GroupChange, StreamsGroup};
 use crate::context::ShardContext;
 
 /// Streams group writes have no follow-up action.
@@ -24,13 +24,13 @@ impl GroupShard {
     }
 
     /// Returns the request's group. A join creates it if it does not exist or is an empty classic group.
-    pub(crate) fn streams_group_for(&self, id: &Str, joins: bool) -> Result<Change, Refusal> {
-        let new = |records| Change {
+    pub(crate) fn streams_group_for(&self, id: &Str, joins: bool) -> Result<GroupChange, Refusal> {
+        let new = |records| GroupChange {
             group: Arc::new(StreamsGroup::new(id.detached())),
             records,
         };
         match self.groups.get(id) {
-            Some(Group::Streams(group)) => Ok(Change {
+            Some(Group::Streams(group)) => Ok(GroupChange {
                 group: group.clone(),
                 records: Vec::new(),
             }),

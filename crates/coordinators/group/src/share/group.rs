@@ -31,7 +31,7 @@ pub struct ShareGroup {
     /// Aggregated over all members.
     pub(crate) subscriptions: Subscriptions,
     /// The members in Kafka's order.
-    order: Arc<java::Table>,
+    order: Arc<java::TimelineOrder>,
     /// The result of [`ShareGroup::has_unassigned`], cached until the next record so that a heartbeat does not scan all
     /// members.
     has_unassigned: OnceLock<bool>,

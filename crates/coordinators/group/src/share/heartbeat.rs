@@ -19,7 +19,7 @@ use crate::share::{JOIN_EPOCH, ShareGroups, Write, target};
 use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// The shorter heartbeat interval of a member whose partitions cannot be assigned yet.
-const SOON_MS: i32 = 500;
+const SHORT_INTERVAL_MS: i32 = 500;
 
 impl ShareGroups {
     /// Applies a member's heartbeat and builds the response.
@@ -67,7 +67,7 @@ impl ShareGroups {
             member_id: Some(new.id.clone()),
             member_epoch: new.epoch(),
             heartbeat_interval_ms: if new.epoch() < epoch || self.is_initializing(&group.id) {
-                interval_ms.min(SOON_MS)
+                interval_ms.min(SHORT_INTERVAL_MS)
             } else {
                 interval_ms
             },

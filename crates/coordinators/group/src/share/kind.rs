@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
-use crate::kind::{Committing, ExpiresSince, GroupKind};
+use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
 use crate::record::{GroupRecord, ShareGroupRecord};
 use crate::share::ShareGroup;
 
@@ -29,7 +29,7 @@ impl GroupKind for ShareGroup {
         self.subscriptions.contains_key(topic)
     }
 
-    fn offsets_expire_since(&self) -> Option<ExpiresSince> {
+    fn offsets_expire_since(&self) -> Option<RetentionStart> {
         None
     }
 
@@ -50,7 +50,7 @@ impl GroupKind for ShareGroup {
         Err(ErrorCode::GroupIdNotFound)
     }
 
-    fn validate_offset_commit(&self, _: &Committing<'_>) -> Result<(), ErrorCode> {
+    fn validate_offset_commit(&self, _: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
         Err(ErrorCode::GroupIdNotFound)
     }
 

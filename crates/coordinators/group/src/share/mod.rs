@@ -14,8 +14,8 @@ mod target;
 
 pub use group::ShareGroup;
 pub use member::ShareMember;
-pub use states::{After, ShareProgress};
-pub(crate) use states::{StateResults, StateCallback, Waiting, each, with_initializing};
+pub use states::{FollowUp, ShareProgress};
+pub(crate) use states::{StateResults, StateCallback, PendingStateRequest, each, with_initializing};
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +25,9 @@ use milena_protocol::Str;
 use crate::config::{ConsumerGroupSettings, GroupConfig};
 pub(crate) use crate::kind::{JOIN_EPOCH, LEAVE_EPOCH};
 use crate::record::GroupRecord;
-use crate::topics::{Seen, Topics};
+use crate::topics::{MetadataCache, Topics};
 
-pub(crate) type Write = milena_coordinator::Write<GroupRecord, After>;
+pub(crate) type Write = milena_coordinator::Write<GroupRecord, FollowUp>;
 
 /// The state that the share groups of one partition share.
 pub(crate) struct ShareGroups {
@@ -35,9 +35,9 @@ pub(crate) struct ShareGroups {
     shard: i32,
     config: Arc<GroupConfig>,
     topics: Arc<dyn Topics + Send + Sync>,
-    seen: Seen,
+    seen: MetadataCache,
     /// Pending requests to the share coordinator, by number.
-    waiting: BTreeMap<u64, Waiting>,
+    waiting: BTreeMap<u64, PendingStateRequest>,
     last: u64,
 }
 
@@ -51,7 +51,7 @@ impl ShareGroups {
             shard,
             config,
             topics,
-            seen: Seen::default(),
+            seen: MetadataCache::default(),
             waiting: BTreeMap::new(),
             last: 0,
         }

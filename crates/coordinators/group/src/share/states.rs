@@ -25,11 +25,11 @@ use crate::context::{StateOperation, StateTask, StateTaskId, ShardContext};
 
 /// The records are committed, so the request with this number can be sent to the share coordinator.
 #[derive(Debug)]
-pub struct After(u64);
+pub struct FollowUp(u64);
 
 /// A group's pending request to the share coordinator.
 #[derive(Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct PendingStateRequest {
     group: Str,
     /// The leader epoch in which the request was sent.
     epoch: Option<Epoch>,
@@ -65,7 +65,7 @@ pub struct ShareProgress {
     pub lag: i64,
 }
 
-/// The results of a [`StateTask`]. Only [`StateOperation::Look`] returns a value.
+/// The results of a [`StateTask`]. Only [`StateOperation::ReadProgress`] returns a value.
 #[derive(Clone, Debug)]
 pub(crate) struct StateResults {
     pub(crate) task_id: StateTaskId,
@@ -143,7 +143,7 @@ impl ShareGroups {
         callback: StateCallback,
     ) -> u64 {
         self.last += 1;
-        let waiting = Waiting {
+        let waiting = PendingStateRequest {
             group: group.clone(),
             epoch: None,
             partitions,
@@ -162,12 +162,12 @@ impl ShareGroups {
         callback: StateCallback,
     ) -> Write {
         let number = self.wait(group, partitions, callback);
-        Write::new(records).after(After(number))
+        Write::new(records).after(FollowUp(number))
     }
 
     pub(crate) fn after(
         &mut self,
-        After(number): After,
+        FollowUp(number): FollowUp,
         result: Result<(), ErrorCode>,
         context: &mut ShardContext<'_>,
     ) {
@@ -270,7 +270,7 @@ impl ShareGroups {
         let partitions = known.flat_map(|topic| {
             let of = |partition: &DescribeShareGroupOffsetsResponsePartition| {
                 let of = TopicIdPartition::new(topic.topic_id, partition.partition_index);
-                (of, StateOperation::Look)
+                (of, StateOperation::ReadProgress)
             };
             topic.partitions.iter().map(of)
         });
@@ -279,7 +279,7 @@ impl ShareGroups {
             return context.reply(ticket, response);
         }
         let number = self.wait(group, partitions, StateCallback::Described(ticket, response));
-        self.after(After(number), Ok(()), context);
+        self.after(FollowUp(number), Ok(()), context);
     }
 }
 

@@ -10,7 +10,7 @@ use crate::assignor::{MemberSpec, Partitions};
 use crate::record::{GroupRecord, ShareGroupRecord};
 use crate::share::group::{ShareGroup, Subscriptions};
 use crate::share::member::ShareMember;
-use crate::topics::{Ids, Topics};
+use crate::topics::{TopicIdResolver, Topics};
 
 /// Appends the records and returns the target of the new or changed member.
 pub(super) fn assign(
@@ -28,7 +28,7 @@ pub(super) fn assign(
     if !group.members.contains_key(&member.id) {
         members.push(member);
     }
-    let mut ids = Ids::new(topics);
+    let mut ids = TopicIdResolver::new(topics);
     let specs = members.iter().map(|of| MemberSpec {
         id: of.id.clone(),
         instance_id: None,

@@ -34,7 +34,7 @@ pub fn assign(
     if members.is_empty() {
         return Vec::new();
     }
-    let mut assigning = Assigning::new(members, subtopologies, standbys);
+    let mut assigning = StickyAssignor::new(members, subtopologies, standbys);
     let tasks = |stateful_only: bool| {
         let some = subtopologies.iter();
         let some = some.filter(move |s| s.is_stateful || !stateful_only);
@@ -116,7 +116,7 @@ struct Process {
     tasks: BTreeSet<Task>,
 }
 
-struct Assigning {
+struct StickyAssignor {
     processes: Vec<Process>,
     /// The process of each member.
     process_of: Vec<usize>,
@@ -133,12 +133,12 @@ struct Assigning {
     all: Quota,
 }
 
-impl Assigning {
+impl StickyAssignor {
     fn new(
         members: &[TaskMember<'_>],
         subtopologies: &[SubtopologySpec],
         standbys: usize,
-    ) -> Assigning {
+    ) -> StickyAssignor {
         let mut places: BTreeMap<&Str, usize> = BTreeMap::new();
         let mut processes: Vec<Process> = Vec::new();
         let mut process_of = Vec::with_capacity(members.len());
@@ -162,7 +162,7 @@ impl Assigning {
                 0
             }
         });
-        let mut assigning = Assigning {
+        let mut assigning = StickyAssignor {
             processes,
             process_of,
             counts: vec![0; members.len()],

@@ -16,7 +16,7 @@ use crate::topics::Topics;
 
 /// A topology resolved against the current topic metadata.
 #[derive(Debug)]
-pub(crate) struct Configured {
+pub(crate) struct ConfiguredTopology {
     /// The topology epoch.
     pub(crate) epoch: i32,
     /// The metadata hash of the topology's topics.
@@ -40,7 +40,7 @@ pub(crate) struct ConfiguredSubtopology {
 }
 
 /// The reason why a topology cannot be used.
-enum Wrong {
+enum ConfigureError {
     /// A problem with the topics, which may be temporary.
     Topics(Status),
     /// The topology itself is invalid.
@@ -55,13 +55,13 @@ pub(crate) fn configure(
     topology: &Topology,
     hash: i64,
     topics: &dyn Topics,
-) -> Result<Configured, Refusal> {
-    let mut configuring = Configuring {
+) -> Result<ConfiguredTopology, Refusal> {
+    let mut configuring = TopologyConfigurer {
         subtopologies: &topology.record.subtopologies,
         topics,
         decided: BTreeMap::new(),
     };
-    let mut configured = Configured {
+    let mut configured = ConfiguredTopology {
         epoch: topology.epoch(),
         hash,
         subtopologies: BTreeMap::new(),
@@ -71,8 +71,8 @@ pub(crate) fn configure(
     };
     match configuring.configure(&mut configured) {
         Ok(()) => Ok(configured),
-        Err(Wrong::Topology(reason)) => refuse(ErrorCode::StreamsInvalidTopology, reason),
-        Err(Wrong::Topics(status)) => Ok(Configured {
+        Err(ConfigureError::Topology(reason)) => refuse(ErrorCode::StreamsInvalidTopology, reason),
+        Err(ConfigureError::Topics(status)) => Ok(ConfiguredTopology {
             subtopologies: BTreeMap::new(),
             missing: Vec::new(),
             status: Some(status),
@@ -81,15 +81,15 @@ pub(crate) fn configure(
     }
 }
 
-struct Configuring<'a> {
+struct TopologyConfigurer<'a> {
     subtopologies: &'a [Subtopology],
     topics: &'a dyn Topics,
     /// The partition counts of internal topics that are resolved so far.
     decided: BTreeMap<&'a Str, i32>,
 }
 
-impl<'a> Configuring<'a> {
-    fn configure(&mut self, configured: &mut Configured) -> Result<(), Wrong> {
+impl<'a> TopologyConfigurer<'a> {
+    fn configure(&mut self, configured: &mut ConfiguredTopology) -> Result<(), ConfigureError> {
         self.check_sources()?;
         self.decide_repartition_topics()?;
         self.align_copartitioned()?;
@@ -128,7 +128,7 @@ impl<'a> Configuring<'a> {
         sources.filter_map(|topic| self.partitions(topic)).max()
     }
 
-    fn check_sources(&self) -> Result<(), Wrong> {
+    fn check_sources(&self) -> Result<(), ConfigureError> {
         let sources = self.subtopologies.iter().flat_map(|s| &s.source_topics);
         let is_missing = |topic: &&Str| self.topics.partitions(topic).is_none();
         let missing: BTreeSet<&Str> = sources.filter(is_missing).collect();
@@ -140,13 +140,13 @@ impl<'a> Configuring<'a> {
                 "Source topics {} are missing.",
                 some_of(missing.iter().copied())
             );
-            Err(Wrong::Topics(StatusCode::MissingSourceTopics.with(reason)))
+            Err(ConfigureError::Topics(StatusCode::MissingSourceTopics.with(reason)))
         }
     }
 
     /// A repartition topic has the partition count that the topology specifies, or that of the largest source of the
     /// subtopology that writes it. Resolving one topic may therefore resolve others.
-    fn decide_repartition_topics(&mut self) -> Result<(), Wrong> {
+    fn decide_repartition_topics(&mut self) -> Result<(), ConfigureError> {
         let subtopologies = self.subtopologies;
         let mut readers: BTreeMap<&Str, Vec<usize>> = BTreeMap::new();
         for (at, subtopology) in subtopologies.iter().enumerate() {
@@ -178,14 +178,14 @@ impl<'a> Configuring<'a> {
         let settled = |topic: &&Str| self.decided.contains_key(*topic);
         match readers.keys().find(|topic| !settled(topic)) {
             None => Ok(()),
-            Some(topic) => Err(Wrong::Topology(format!(
+            Some(topic) => Err(ConfigureError::Topology(format!(
                 "The number of partitions of repartition topic {topic} can't be told: no subtopology writes it, or only one that reads it."
             ))),
         }
     }
 
     /// Copartitioned topics must have the same number of partitions.
-    fn align_copartitioned(&mut self) -> Result<(), Wrong> {
+    fn align_copartitioned(&mut self) -> Result<(), ConfigureError> {
         let internal = self.subtopologies.iter();
         let internal = internal.flat_map(|s| &s.repartition_source_topics);
         let fixed: BTreeMap<&Str, i32> = internal.map(|t| (&t.name, t.partitions)).collect();
@@ -203,7 +203,7 @@ impl<'a> Configuring<'a> {
         &mut self,
         topics: &BTreeSet<&'a Str>,
         fixed: &BTreeMap<&'a Str, i32>,
-    ) -> Result<(), Wrong> {
+    ) -> Result<(), ConfigureError> {
         let count = |topic: &&'a Str| (*topic, self.partitions(topic).unwrap_or(0));
         let counts: BTreeMap<&'a Str, i32> = topics.iter().map(count).collect();
         let of = |predicate: &dyn Fn(&Str) -> bool| {
@@ -230,7 +230,7 @@ impl<'a> Configuring<'a> {
     }
 
     /// Existing internal topics must match the required configuration.
-    fn missing_topics(&self) -> Result<Vec<CreatableTopic>, Wrong> {
+    fn missing_topics(&self) -> Result<Vec<CreatableTopic>, ConfigureError> {
         let mut missing: BTreeMap<&Str, CreatableTopic> = BTreeMap::new();
         for subtopology in self.subtopologies {
             let repartition = subtopology.repartition_source_topics.iter();
@@ -256,7 +256,7 @@ impl<'a> Configuring<'a> {
     }
 }
 
-fn the_same(counts: &BTreeMap<&Str, i32>) -> Result<i32, Wrong> {
+fn the_same(counts: &BTreeMap<&Str, i32>) -> Result<i32, ConfigureError> {
     let first = counts.values().next().copied().unwrap_or(0);
     if counts.values().all(|n| *n == first) {
         return Ok(first);
@@ -268,9 +268,9 @@ fn the_same(counts: &BTreeMap<&Str, i32>) -> Result<i32, Wrong> {
     ))
 }
 
-fn wrongly_partitioned<T>(reason: String) -> Result<T, Wrong> {
+fn wrongly_partitioned<T>(reason: String) -> Result<T, ConfigureError> {
     let status = StatusCode::IncorrectlyPartitionedTopics.with(reason);
-    Err(Wrong::Topics(status))
+    Err(ConfigureError::Topics(status))
 }
 
 fn creatable(topic: &TopicInfo, partitions: i32) -> CreatableTopic {

@@ -13,7 +13,7 @@ use crate::record::{Task, to_lists};
 use crate::streams::description;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
-use crate::streams::soft::{Soft, StreamsGroups};
+use crate::streams::soft::{SoftState, StreamsGroups};
 use crate::streams::topology::Topology;
 
 /// Kafka's `TopologyDescriptionStatus`.
@@ -49,7 +49,7 @@ impl StreamsGroups {
 }
 
 /// Once all topics exist, internal topics are reported with their computed partition counts.
-fn topology(topology: &Topology, soft: Option<&Soft>) -> Described {
+fn topology(topology: &Topology, soft: Option<&SoftState>) -> Described {
     let configured = soft.and_then(|soft| soft.configured.as_ref());
     let configured = configured.filter(|of| of.status.is_none() && of.epoch == topology.epoch());
     let info = |topic: &recorded::TopicInfo| TopicInfo {
@@ -96,14 +96,14 @@ fn sorted(names: &[Str]) -> Vec<Str> {
     names
 }
 
-fn member(group: &StreamsGroup, member: &StreamsMember, soft: Option<&Soft>) -> Member {
+fn member(group: &StreamsGroup, member: &StreamsMember, soft: Option<&SoftState>) -> Member {
     let target = group.targets.get(&member.id).cloned().unwrap_or_default();
     let has = &member.assigned;
     let tags = member.client_tags.iter().map(|(key, value)| KeyValue {
         key: key.clone(),
         value: value.clone(),
     });
-    let reported = |of: fn(&Soft) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
+    let reported = |of: fn(&SoftState) -> &BTreeMap<Str, BTreeMap<Task, i64>>| {
         let offsets = soft.and_then(|soft| of(soft).get(&member.id));
         let offset = |((id, partition), offset): (&Task, &i64)| TaskOffset {
             subtopology_id: id.clone(),

@@ -24,8 +24,8 @@ const PROCESSOR: i8 = 2;
 const SINK: i8 = 3;
 
 /// The initial backoff before the description is requested again. It doubles, up to an hour.
-const AGAIN_AFTER: Duration = Duration::from_secs(30);
-const AGAIN_AFTER_MAX: Duration = Duration::from_secs(3600);
+const RETRY_BACKOFF: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 impl StreamsGroups {
     /// Whether this member should send the description. It is requested from one member at a time.
@@ -45,11 +45,11 @@ impl StreamsGroups {
             return false;
         }
         let times = before.map_or(0, |requests| requests.times + 1);
-        let wait = AGAIN_AFTER * 2u32.pow(times.min(7));
+        let wait = RETRY_BACKOFF * 2u32.pow(times.min(7));
         *requests = Some(DescriptionRequests {
             topology_epoch: epoch,
             times,
-            again: now.mono + wait.min(AGAIN_AFTER_MAX),
+            again: now.mono + wait.min(RETRY_BACKOFF_MAX),
         });
         true
     }

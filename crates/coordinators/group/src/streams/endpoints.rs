@@ -6,7 +6,7 @@ use milena_protocol::streams_group_heartbeat_response::{
 };
 
 use crate::record::{Task, to_lists};
-use crate::streams::configure::Configured;
+use crate::streams::configure::ConfiguredTopology;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
 use crate::streams::soft::StreamsGroups;
@@ -18,7 +18,7 @@ impl StreamsGroups {
         group: &StreamsGroup,
         changed: &StreamsMember,
         replaced: Option<&Str>,
-        configured: &Configured,
+        configured: &ConfiguredTopology,
     ) -> Vec<EndpointToPartitions> {
         let others = group.members();
         let others = others.filter(|of| of.id != changed.id && Some(&of.id) != replaced);
@@ -43,7 +43,7 @@ impl StreamsGroups {
     fn partitions<'a>(
         &self,
         tasks: impl Iterator<Item = &'a Task>,
-        configured: &Configured,
+        configured: &ConfiguredTopology,
     ) -> Vec<TopicPartition> {
         let mut all = Vec::new();
         for (id, partitions) in to_lists(tasks, |id, partitions| (id, partitions)) {

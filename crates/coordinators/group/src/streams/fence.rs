@@ -11,10 +11,10 @@ use milena_protocol::{
 use crate::kind::Refusal;
 use crate::record::StreamsRecord;
 use crate::streams::group::StreamsGroup;
-use crate::streams::heartbeat::{StreamsHeartbeat, dynamic_member, known_static_member};
+use crate::streams::heartbeat::{StreamsHeartbeatResult, dynamic_member, known_static_member};
 use crate::streams::member::{MemberState, StreamsMember};
 use crate::streams::soft::StreamsGroups;
-use crate::streams::{Change, LEAVE_STATIC_EPOCH, Write};
+use crate::streams::{GroupChange, LEAVE_STATIC_EPOCH, Write};
 use crate::context::{Timer, ShardContext, after_ms};
 
 impl StreamsGroups {
@@ -23,7 +23,7 @@ impl StreamsGroups {
         group: &Arc<StreamsGroup>,
         request: &StreamsGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeat), Refusal> {
+    ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
         let id = &request.member_id;
         let member = match &request.instance_id {
             Some(instance_id) => known_static_member(group, id, instance_id)?,
@@ -33,7 +33,7 @@ impl StreamsGroups {
         if request.shutdown_application && soft.stopped_by.is_none() {
             soft.stopped_by = Some(member.id.clone());
         }
-        let response = StreamsHeartbeat {
+        let response = StreamsHeartbeatResult {
             response: StreamsGroupHeartbeatResponse {
                 member_id: member.id.clone(),
                 member_epoch: request.member_epoch,
@@ -66,7 +66,7 @@ impl StreamsGroups {
         let soft = self.soft(&group.id);
         soft.offsets.remove(member_id);
         soft.end_offsets.remove(member_id);
-        let mut change = Change {
+        let mut change = GroupChange {
             group: group.clone(),
             records: Vec::new(),
         };
@@ -134,7 +134,7 @@ impl StreamsGroups {
     }
 }
 
-impl Change {
+impl GroupChange {
     /// The tombstones of a member, in the order that Kafka's replay requires.
     fn remove(&mut self, member_id: &Str) {
         let id = || member_id.clone();

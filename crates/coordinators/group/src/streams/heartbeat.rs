@@ -7,7 +7,7 @@ use milena_base::{ErrorCode, reached};
 use milena_coordinator::{RequestContext, Response};
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::{TaskIds, TaskOffset};
-use milena_protocol::streams_group_heartbeat_response::{Status, TaskIds as Given};
+use milena_protocol::streams_group_heartbeat_response::{Status, TaskIds as AssignedTasks};
 use milena_protocol::streams_group_metadata_value::LastAssignmentConfig;
 use milena_protocol::{
     Failable, EncodeError, Message, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse,
@@ -19,31 +19,31 @@ use crate::kind::{
     Refusal, check_group_size, instance_in_use, refuse, unknown_member, wrong_epoch, wrong_instance,
 };
 use crate::record::{StreamsRecord, TargetTasks, Task, to_lists};
-use crate::streams::configure::{Configured, configure};
+use crate::streams::configure::{ConfiguredTopology, configure};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::{MemberState, StreamsMember};
-use crate::streams::reconcile::{Reconciling, Reported};
+use crate::streams::reconcile::{Reconciler, ReportedTasks};
 use crate::streams::soft::StreamsGroups;
 use crate::streams::status::StatusCode;
-use crate::streams::target::Targeting;
+use crate::streams::target::TargetAssignmentBuilder;
 use crate::streams::topology::{Topology, from_request};
-use crate::streams::{Change, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
+use crate::streams::{GroupChange, JOIN_EPOCH, LEAVE_STATIC_EPOCH, Write};
 use crate::context::{Timer, ShardContext, after_ms, may_assign};
 
 /// A heartbeat response, with the internal topics to create on behalf of the client.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct StreamsHeartbeat {
+pub struct StreamsHeartbeatResult {
     pub response: StreamsGroupHeartbeatResponse,
     pub missing: Vec<CreatableTopic>,
 }
 
-impl Failable for StreamsHeartbeat {
-    fn failed(self, error: ErrorCode) -> StreamsHeartbeat {
-        StreamsHeartbeat::refusal(error, None)
+impl Failable for StreamsHeartbeatResult {
+    fn failed(self, error: ErrorCode) -> StreamsHeartbeatResult {
+        StreamsHeartbeatResult::refusal(error, None)
     }
 }
 
-impl Response for StreamsHeartbeat {
+impl Response for StreamsHeartbeatResult {
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         Message::encode(&self.response, w, version)
     }
@@ -53,9 +53,9 @@ impl Response for StreamsHeartbeat {
     }
 }
 
-impl StreamsHeartbeat {
-    pub(crate) fn refusal(error: ErrorCode, message: Option<String>) -> StreamsHeartbeat {
-        StreamsHeartbeat {
+impl StreamsHeartbeatResult {
+    pub(crate) fn refusal(error: ErrorCode, message: Option<String>) -> StreamsHeartbeatResult {
+        StreamsHeartbeatResult {
             response: StreamsGroupHeartbeatResponse {
                 error_code: error.code(),
                 error_message: message.map(Str::from),
@@ -67,11 +67,11 @@ impl StreamsHeartbeat {
 }
 
 /// A heartbeat that is being handled.
-struct Beat<'a> {
+struct HeartbeatState<'a> {
     request: &'a StreamsGroupHeartbeatRequest,
     version: i16,
     settings: StreamsGroupSettings,
-    change: Change,
+    change: GroupChange,
     /// The static member that this one replaces.
     replaced: Option<Str>,
     old: StreamsMember,
@@ -83,11 +83,11 @@ impl StreamsGroups {
     /// Applies a member's heartbeat and builds the response.
     pub(crate) fn heartbeat(
         &mut self,
-        mut change: Change,
+        mut change: GroupChange,
         context: &RequestContext,
         request: &StreamsGroupHeartbeatRequest,
         context: &mut ShardContext<'_>,
-    ) -> Result<(Write, StreamsHeartbeat), Refusal> {
+    ) -> Result<(Write, StreamsHeartbeatResult), Refusal> {
         let joins = request.member_epoch == JOIN_EPOCH;
         let instance_id = request.instance_id.as_deref();
         self.check_group_size(&change.group, &request.member_id, instance_id)?;
@@ -101,7 +101,7 @@ impl StreamsGroups {
             }
         };
         check_epoch(&old, request)?;
-        let mut beat = Beat {
+        let mut beat = HeartbeatState {
             request,
             version: context.api_version,
             settings: self.settings_of(&request.group_id),
@@ -141,7 +141,7 @@ impl StreamsGroups {
     /// Refreshes the topology's topic metadata if it may be stale. Returns whether it changed.
     fn look_at_topics(
         &mut self,
-        beat: &Beat<'_>,
+        beat: &HeartbeatState<'_>,
         topology: &Topology,
         context: &ShardContext<'_>,
     ) -> Result<bool, Refusal> {
@@ -166,13 +166,13 @@ impl StreamsGroups {
         Ok(hash != recorded)
     }
 
-    fn configured(&mut self, beat: &Beat<'_>) -> Arc<Configured> {
+    fn configured(&mut self, beat: &HeartbeatState<'_>) -> Arc<ConfiguredTopology> {
         let configured = self.soft(&beat.change.group.id).configured.clone();
         configured.expect("it was looked at just now")
     }
 
     /// Stores the task offsets that a member reports, ignoring unknown tasks.
-    fn note_offsets(&mut self, beat: &Beat<'_>, configured: &Configured) -> Result<(), Refusal> {
+    fn note_offsets(&mut self, beat: &HeartbeatState<'_>, configured: &ConfiguredTopology) -> Result<(), Refusal> {
         let soft = self.soft(&beat.change.group.id);
         let (reported, reported_end_offsets) = (&beat.request.task_offsets, &beat.request.task_end_offsets);
         for (reported, known) in [
@@ -189,9 +189,9 @@ impl StreamsGroups {
     /// Bumps the group epoch on changes.
     fn update_epoch(
         &mut self,
-        beat: &mut Beat<'_>,
+        beat: &mut HeartbeatState<'_>,
         topology: &Topology,
-        configured: &Configured,
+        configured: &ConfiguredTopology,
         due: bool,
         context: &mut ShardContext<'_>,
     ) -> i32 {
@@ -228,8 +228,8 @@ impl StreamsGroups {
     /// Computes a new target if one is due. Returns the current target's epoch and the member's part of it.
     fn update_target(
         &mut self,
-        beat: &mut Beat<'_>,
-        configured: &Configured,
+        beat: &mut HeartbeatState<'_>,
+        configured: &ConfiguredTopology,
         epoch: i32,
         context: &ShardContext<'_>,
     ) -> (i32, Arc<TargetTasks>) {
@@ -254,7 +254,7 @@ impl StreamsGroups {
             beat.status.push(StatusCode::AssignmentDelayed.with(reason));
             return known;
         }
-        let targeting = Targeting {
+        let targeting = TargetAssignmentBuilder {
             group: &group,
             configured,
             epoch,
@@ -278,7 +278,7 @@ impl StreamsGroups {
             return None;
         }
         reached("a streams group has waited for its first members");
-        let targeting = Targeting {
+        let targeting = TargetAssignmentBuilder {
             group,
             configured: &configured,
             epoch: group.epoch(),
@@ -294,11 +294,11 @@ impl StreamsGroups {
     /// The response includes tasks if they changed or if the member is joining.
     fn build_response(
         &mut self,
-        beat: &mut Beat<'_>,
+        beat: &mut HeartbeatState<'_>,
         topology: &Topology,
-        configured: &Configured,
+        configured: &ConfiguredTopology,
         context: &ShardContext<'_>,
-    ) -> StreamsHeartbeat {
+    ) -> StreamsHeartbeatResult {
         let (old, new) = (&beat.old, &beat.new);
         let joins = beat.request.member_epoch == JOIN_EPOCH;
         let tasks_changed = old.assigned != new.assigned;
@@ -330,13 +330,13 @@ impl StreamsGroups {
             && self.wants_description(&beat.change.group.id, topology, context.now);
         self.add_status(beat, configured);
         response.status = Some(std::mem::take(&mut beat.status));
-        StreamsHeartbeat {
+        StreamsHeartbeatResult {
             response,
             missing: configured.missing.clone(),
         }
     }
 
-    fn add_status(&mut self, beat: &mut Beat<'_>, configured: &Configured) {
+    fn add_status(&mut self, beat: &mut HeartbeatState<'_>, configured: &ConfiguredTopology) {
         beat.status.extend(configured.status.clone());
         let soft = self.soft(&beat.change.group.id);
         if beat.request.shutdown_application && soft.stopped_by.is_none() {
@@ -362,7 +362,7 @@ impl StreamsGroups {
     }
 }
 
-impl Beat<'_> {
+impl HeartbeatState<'_> {
     /// Records the member's changes. Returns whether they can affect the assignment.
     fn note_member(&mut self) -> bool {
         if self.old == self.new {
@@ -411,8 +411,8 @@ impl Beat<'_> {
     }
 
     /// A member cannot own tasks that do not exist.
-    fn check_tasks(&self, configured: &Configured) -> Result<(), Refusal> {
-        let Some(reported) = Reported::of(self.request).filter(|_| configured.status.is_none())
+    fn check_tasks(&self, configured: &ConfiguredTopology) -> Result<(), Refusal> {
+        let Some(reported) = ReportedTasks::of(self.request).filter(|_| configured.status.is_none())
         else {
             return Ok(());
         };
@@ -432,11 +432,11 @@ impl Beat<'_> {
             return Ok(());
         }
         let group = self.change.group.clone();
-        let reconciling = Reconciling {
+        let reconciling = Reconciler {
             group: &group,
             target_epoch,
             target,
-            reported: Reported::of(self.request),
+            reported: ReportedTasks::of(self.request),
         };
         let next = reconciling.step(&self.new)?;
         if next == self.new {
@@ -455,14 +455,14 @@ impl Beat<'_> {
     }
 }
 
-fn given<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<Given> {
-    to_lists(tasks, |subtopology_id, partitions| Given {
+fn given<'a>(tasks: impl IntoIterator<Item = &'a Task>) -> Vec<AssignedTasks> {
+    to_lists(tasks, |subtopology_id, partitions| AssignedTasks {
         subtopology_id,
         partitions,
     })
 }
 
-fn check_lists(lists: &[TaskIds], configured: &Configured) -> Result<(), Refusal> {
+fn check_lists(lists: &[TaskIds], configured: &ConfiguredTopology) -> Result<(), Refusal> {
     for list in lists {
         let id = &list.subtopology_id;
         let Some(subtopology) = configured.subtopologies.get(id) else {
@@ -481,7 +481,7 @@ fn check_lists(lists: &[TaskIds], configured: &Configured) -> Result<(), Refusal
     Ok(())
 }
 
-fn offsets(reported: &[TaskOffset], configured: &Configured) -> Result<BTreeMap<Task, i64>, Refusal> {
+fn offsets(reported: &[TaskOffset], configured: &ConfiguredTopology) -> Result<BTreeMap<Task, i64>, Refusal> {
     let mut offsets = BTreeMap::new();
     let exists = |reported: &&TaskOffset| {
         let subtopology = configured.subtopologies.get(&reported.subtopology_id);
@@ -531,7 +531,7 @@ pub(crate) fn dynamic_member(
 /// A rejoining static member replaces the one that left with its instance id, whose member id is also returned. If that
 /// member has not left, the join fails.
 fn static_member(
-    change: &mut Change,
+    change: &mut GroupChange,
     member_id: &Str,
     instance_id: &str,
     joins: bool,
@@ -577,8 +577,8 @@ fn check_epoch(
     if epoch == JOIN_EPOCH || epoch == member.epoch {
         return Ok(());
     }
-    let is_within = |reported: Reported<'_>| reported.is_within(&member.assigned);
-    let late = epoch == member.previous_epoch && Reported::of(request).is_some_and(is_within);
+    let is_within = |reported: ReportedTasks<'_>| reported.is_within(&member.assigned);
+    let late = epoch == member.previous_epoch && ReportedTasks::of(request).is_some_and(is_within);
     if epoch < member.epoch && late {
         reached("a member of a streams group did not hear of its new epoch");
         return Ok(());

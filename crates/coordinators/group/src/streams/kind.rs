@@ -6,7 +6,7 @@ use milena_base::ErrorCode;
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_request::OffsetFetchRequestGroup;
 
-use crate::kind::{Committing, ExpiresSince, GroupKind};
+use crate::kind::{CommitAttempt, RetentionStart, GroupKind};
 use crate::record::{GroupRecord, StreamsRecord};
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
@@ -58,8 +58,8 @@ impl GroupKind for StreamsGroup {
     }
 
     /// Each offset's retention starts at its own commit.
-    fn offsets_expire_since(&self) -> Option<ExpiresSince> {
-        Some(ExpiresSince::Commit)
+    fn offsets_expire_since(&self) -> Option<RetentionStart> {
+        Some(RetentionStart::Commit)
     }
 
     fn may_be_forgotten(&self) -> bool {
@@ -74,7 +74,7 @@ impl GroupKind for StreamsGroup {
         }
     }
 
-    fn validate_offset_commit(&self, commit: &Committing<'_>) -> Result<(), ErrorCode> {
+    fn validate_offset_commit(&self, commit: &CommitAttempt<'_>) -> Result<(), ErrorCode> {
         if commit.skips_member_validation(self.is_empty()) {
             return Ok(());
         }

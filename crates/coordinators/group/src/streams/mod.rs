@@ -28,7 +28,7 @@ mod topology;
 
 pub use assignor::{SubtopologySpec, TaskMember, assign};
 pub use group::StreamsGroup;
-pub use heartbeat::StreamsHeartbeat;
+pub use heartbeat::StreamsHeartbeatResult;
 pub use member::StreamsMember;
 pub(crate) use soft::StreamsGroups;
 
@@ -41,7 +41,7 @@ use crate::record::GroupRecord;
 pub(crate) type Write = milena_coordinator::Write<GroupRecord, Infallible>;
 
 /// A pending change of a group: its current state and the records so far.
-pub(crate) struct Change {
+pub(crate) struct GroupChange {
     pub(crate) group: Arc<StreamsGroup>,
     pub(crate) records: Vec<GroupRecord>,
 }

@@ -14,16 +14,16 @@ use crate::streams::member::{MemberState, StreamsMember};
 
 /// The tasks that a member reports. Their number is unbounded, so they are not collected into a set.
 #[derive(Clone, Copy)]
-pub(crate) struct Reported<'a> {
+pub(crate) struct ReportedTasks<'a> {
     pub(crate) active: &'a [TaskIds],
     pub(crate) standby: &'a [TaskIds],
     pub(crate) warmup: &'a [TaskIds],
 }
 
-impl<'a> Reported<'a> {
+impl<'a> ReportedTasks<'a> {
     /// `None` if the member did not report its tasks and may own any.
-    pub(crate) fn of(request: &'a StreamsGroupHeartbeatRequest) -> Option<Reported<'a>> {
-        Some(Reported {
+    pub(crate) fn of(request: &'a StreamsGroupHeartbeatRequest) -> Option<ReportedTasks<'a>> {
+        Some(ReportedTasks {
             active: request.active_tasks.as_deref()?,
             standby: request.standby_tasks.as_deref()?,
             warmup: request.warmup_tasks.as_deref()?,
@@ -57,11 +57,11 @@ fn each(lists: &[TaskIds]) -> impl Iterator<Item = Task> {
 }
 
 /// The inputs of a reconciliation step.
-pub(crate) struct Reconciling<'a> {
+pub(crate) struct Reconciler<'a> {
     pub(crate) group: &'a StreamsGroup,
     pub(crate) target_epoch: i32,
     pub(crate) target: &'a TargetTasks,
-    pub(crate) reported: Option<Reported<'a>>,
+    pub(crate) reported: Option<ReportedTasks<'a>>,
 }
 
 /// The tasks of one role: kept, revoked, and newly assigned.
@@ -96,7 +96,7 @@ impl Difference {
     }
 }
 
-impl Reconciling<'_> {
+impl Reconciler<'_> {
     /// Returns the member after the step, unchanged if there is nothing to do.
     ///
     /// # Errors

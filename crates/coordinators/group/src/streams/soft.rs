@@ -8,22 +8,22 @@ use milena_protocol::Str;
 
 use crate::config::{GroupConfig, StreamsGroupSettings};
 use crate::record::Task;
-use crate::streams::configure::Configured;
-use crate::topics::{Seen, Topics};
+use crate::streams::configure::ConfiguredTopology;
+use crate::topics::{MetadataCache, Topics};
 
 /// The state that the streams groups of one partition share.
 pub(crate) struct StreamsGroups {
     pub(crate) config: Arc<GroupConfig>,
     pub(crate) topics: Arc<dyn Topics + Send + Sync>,
-    pub(crate) seen: Seen,
-    soft: BTreeMap<Str, Soft>,
+    pub(crate) seen: MetadataCache,
+    soft: BTreeMap<Str, SoftState>,
 }
 
 /// The soft state of one group.
 #[derive(Debug, Default)]
-pub(crate) struct Soft {
+pub(crate) struct SoftState {
     /// The topology with its topics as of the last refresh.
-    pub(crate) configured: Option<Arc<Configured>>,
+    pub(crate) configured: Option<Arc<ConfiguredTopology>>,
     /// Each member's task offsets and task end offsets.
     pub(crate) offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
     pub(crate) end_offsets: BTreeMap<Str, BTreeMap<Task, i64>>,
@@ -50,7 +50,7 @@ impl StreamsGroups {
         StreamsGroups {
             config,
             topics,
-            seen: Seen::default(),
+            seen: MetadataCache::default(),
             soft: BTreeMap::new(),
         }
     }
@@ -72,11 +72,11 @@ impl StreamsGroups {
         self.soft.retain(|id, _| is_there(id));
     }
 
-    pub(crate) fn soft(&mut self, group_id: &Str) -> &mut Soft {
+    pub(crate) fn soft(&mut self, group_id: &Str) -> &mut SoftState {
         self.soft.entry(group_id.clone()).or_default()
     }
 
-    pub(crate) fn known(&self, group_id: &str) -> Option<&Soft> {
+    pub(crate) fn known(&self, group_id: &str) -> Option<&SoftState> {
         self.soft.get(group_id)
     }
 

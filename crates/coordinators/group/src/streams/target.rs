@@ -8,14 +8,14 @@ use milena_protocol::{Str, StreamsGroupTargetAssignmentMetadataValue};
 
 use crate::record::{GroupRecord, StreamsRecord, TargetTasks, Task};
 use crate::streams::assignor::{SubtopologySpec, TaskMember, assign};
-use crate::streams::configure::Configured;
+use crate::streams::configure::ConfiguredTopology;
 use crate::streams::group::StreamsGroup;
 use crate::streams::member::StreamsMember;
 
 /// The inputs of the assignment.
-pub(crate) struct Targeting<'a> {
+pub(crate) struct TargetAssignmentBuilder<'a> {
     pub(crate) group: &'a StreamsGroup,
-    pub(crate) configured: &'a Configured,
+    pub(crate) configured: &'a ConfiguredTopology,
     pub(crate) epoch: i32,
     pub(crate) standbys: usize,
     /// The task offsets of each member.
@@ -23,7 +23,7 @@ pub(crate) struct Targeting<'a> {
     pub(crate) now: Now,
 }
 
-impl Targeting<'_> {
+impl TargetAssignmentBuilder<'_> {
     /// Appends the records and returns the target of the new or changed member. `changed` is that member, with the id
     /// of the static member that it replaces.
     pub(crate) fn assign(

@@ -13,16 +13,16 @@ use crate::assignor::java;
 type Resolved = (Arc<BTreeSet<Str>>, Arc<[Uuid]>);
 
 /// Topic ids for sets of names. Most members have the same set.
-pub(crate) struct Ids<'a> {
+pub(crate) struct TopicIdResolver<'a> {
     topics: &'a dyn Topics,
     last: Option<Resolved>,
     /// The number of partitions of each topic that was named.
     pub(crate) counts: BTreeMap<Uuid, i32>,
 }
 
-impl<'a> Ids<'a> {
-    pub(crate) fn new(topics: &'a dyn Topics) -> Ids<'a> {
-        Ids {
+impl<'a> TopicIdResolver<'a> {
+    pub(crate) fn new(topics: &'a dyn Topics) -> TopicIdResolver<'a> {
+        TopicIdResolver {
             topics,
             last: None,
             counts: BTreeMap::new(),

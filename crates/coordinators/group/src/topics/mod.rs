@@ -9,8 +9,8 @@ use milena_protocol::Str;
 
 use crate::config::{ConsumerGroupSettings, StreamsGroupSettings};
 
-pub(crate) use ids::Ids;
-pub(crate) use seen::Seen;
+pub(crate) use ids::TopicIdResolver;
+pub(crate) use seen::MetadataCache;
 
 /// A view of the topics in the current metadata image.
 pub trait Topics {

@@ -10,10 +10,10 @@ use milena_protocol::Str;
 use super::{Topics, hash};
 
 /// A group refreshes its topic metadata after this interval, even without a change notification.
-const FRESH_MS_MAX: u64 = i32::MAX as u64;
+const REFRESH_INTERVAL_MS: u64 = i32::MAX as u64;
 
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct MetadataCache {
     /// For each group, its epoch after the last refresh and the refresh deadline. If that epoch was not committed, the
     /// group refreshes again.
     fresh: BTreeMap<Str, (i32, Instant)>,
@@ -21,7 +21,7 @@ pub(crate) struct Seen {
     hashes: BTreeMap<Str, u64>,
 }
 
-impl Seen {
+impl MetadataCache {
     /// Whether a group's topics may have changed since its last refresh.
     pub(crate) fn is_stale(&self, group_id: &Str, epoch: i32, now: Now) -> bool {
         let fresh = self.fresh.get(group_id);
@@ -29,7 +29,7 @@ impl Seen {
     }
 
     pub(crate) fn mark_fresh(&mut self, group_id: &Str, epoch: i32, now: Now) {
-        let until = now.mono + Duration::from_millis(FRESH_MS_MAX);
+        let until = now.mono + Duration::from_millis(REFRESH_INTERVAL_MS);
         self.fresh.insert(group_id.clone(), (epoch, until));
     }
 

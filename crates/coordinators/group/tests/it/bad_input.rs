@@ -33,7 +33,7 @@ use milena_protocol::{
 use milena_testkit::{Arbitrary, for_each_seed};
 
 use crate::records::written;
-use crate::world::{GroupRequest, GroupResponse, Seen, World};
+use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 /// The longest string that a request can hold.
 const STRING_BYTES_MAX: usize = 32_767;
@@ -51,14 +51,14 @@ fn random_requests_get_a_response_in_their_version() {
         world.topics.create("t", 1, 1);
         world.elect(0);
         world.elect(1);
-        let mut nonsense = Nonsense {
+        let mut nonsense = Fuzzer {
             prng: &mut prng,
             members: Vec::new(),
         };
         for _ in 0..300 {
             let (version, request) = nonsense.request();
             let (_, mut seen) = world.request(version, "c", request);
-            while let Some(Seen::Task(task)) = seen.pop_if(|seen| matches!(seen, Seen::Task(_))) {
+            while let Some(Output::Task(task)) = seen.pop_if(|seen| matches!(seen, Output::Task(_))) {
                 let fails = nonsense.prng.chance(1, 4);
                 let result = if fails {
                     Err(ErrorCode::CoordinatorNotAvailable)
@@ -81,10 +81,10 @@ fn random_requests_get_a_response_in_their_version() {
 }
 
 /// Checks that each immediate response can be encoded in the request's version.
-fn encode_responses(version: i16, seen: Vec<Seen>) -> usize {
+fn encode_responses(version: i16, seen: Vec<Output>) -> usize {
     let mut responses = 0;
     let last = seen.into_iter().rev().find_map(|seen| match seen {
-        Seen::Reply(_, response) => Some(response),
+        Output::Reply(_, response) => Some(response),
         _ => None,
     });
     if let Some(response) = last {
@@ -117,25 +117,25 @@ fn encode_responses(version: i16, seen: Vec<Seen>) -> usize {
     responses
 }
 
-struct Nonsense<'a> {
+struct Fuzzer<'a> {
     prng: &'a mut Prng,
     members: Vec<Str>,
 }
 
-impl Nonsense<'_> {
-    fn learn(&mut self, seen: &[Seen]) {
+impl Fuzzer<'_> {
+    fn learn(&mut self, seen: &[Output]) {
         for seen in seen {
             match seen {
-                Seen::Reply(_, GroupResponse::JoinGroup(response)) => {
+                Output::Reply(_, GroupResponse::JoinGroup(response)) => {
                     self.members.push(response.member_id.clone());
                 }
-                Seen::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response)) => {
+                Output::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response)) => {
                     self.members.extend(response.member_id.clone());
                 }
-                Seen::Reply(_, GroupResponse::ShareGroupHeartbeat(response)) => {
+                Output::Reply(_, GroupResponse::ShareGroupHeartbeat(response)) => {
                     self.members.extend(response.member_id.clone());
                 }
-                Seen::Reply(_, GroupResponse::StreamsGroupHeartbeat(heartbeat)) => {
+                Output::Reply(_, GroupResponse::StreamsGroupHeartbeat(heartbeat)) => {
                     self.members.push(heartbeat.response.member_id.clone());
                 }
                 _ => {}
@@ -569,7 +569,7 @@ fn the_longest_client_id_can_be_a_member() {
         };
         let (_, seen) = world.request(3, &client, request);
         let joined = seen.iter().find_map(|seen| match seen {
-            Seen::Reply(_, GroupResponse::JoinGroup(response)) => Some(response.clone()),
+            Output::Reply(_, GroupResponse::JoinGroup(response)) => Some(response.clone()),
             _ => None,
         });
         let joined = joined.expect("the first member is alone");
@@ -583,7 +583,7 @@ fn the_longest_client_id_can_be_a_member() {
         let before = world.logs.end(0);
         let (_, seen) = world.request(3, &client, request);
         assert_eq!(world.logs.end(0), before + 1);
-        let Some(Seen::Reply(_, GroupResponse::SyncGroup(response))) = seen.last() else {
+        let Some(Output::Reply(_, GroupResponse::SyncGroup(response))) = seen.last() else {
             panic!("the sync is answered at once");
         };
         assert_eq!(response.error_code, 0);

@@ -13,7 +13,7 @@ use milena_group::{
 use milena_records::{Codec, Compression};
 
 use crate::print::Names;
-use crate::transcripts::Player;
+use crate::transcripts::TranscriptRunner;
 use crate::world::World;
 
 const SEGMENT: &[u8] = include_bytes!("../fixtures/kafka-4.4.0-consumer-offsets.log");
@@ -39,7 +39,7 @@ fn a_log_written_by_apache_kafka_is_served() {
         for record in segment() {
             world.logs.write(0, record.producer_id, record.payload);
         }
-        let mut player = Player::of(world);
+        let mut player = TranscriptRunner::of(world);
         move |line| player.run_line(line)
     });
 }

@@ -8,12 +8,12 @@ use milena_group::GroupConfig;
 use milena_protocol::consumer_group_heartbeat_request::TopicPartitions;
 use milena_protocol::{ConsumerGroupHeartbeatRequest, Str};
 
-use crate::world::{GroupResponse, Seen, World};
+use crate::world::{GroupResponse, Output, World};
 
 const MEMBERS: usize = 1_000;
 const TOPICS: u64 = 10;
 const PARTITIONS: i32 = 1_000;
-const SHARE: usize = TOPICS as usize * PARTITIONS as usize / MEMBERS;
+const PARTITIONS_PER_MEMBER: usize = TOPICS as usize * PARTITIONS as usize / MEMBERS;
 
 #[derive(Default)]
 struct Member {
@@ -21,14 +21,14 @@ struct Member {
     owned: BTreeMap<Uuid, Vec<i32>>,
 }
 
-struct Large {
+struct LargeGroup {
     world: World,
     members: BTreeMap<String, Member>,
     beats: usize,
     records: usize,
 }
 
-impl Large {
+impl LargeGroup {
     fn beat(&mut self, id: &str) {
         let member = &self.members[id];
         let joins = member.epoch == 0;
@@ -53,8 +53,8 @@ impl Large {
         self.beats += 1;
         for seen in seen {
             match seen {
-                Seen::Appended(_) => self.records += 1,
-                Seen::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response)) => {
+                Output::Appended(_) => self.records += 1,
+                Output::Reply(_, GroupResponse::ConsumerGroupHeartbeat(response)) => {
                     assert_eq!(response.error_code, 0, "{:?}", response.error_message);
                     let member = self.members.get_mut(id).expect("it is there");
                     member.epoch = response.member_epoch;
@@ -91,7 +91,7 @@ impl Large {
 #[test]
 fn a_large_group_moves_only_the_affected_members() {
     let config = GroupConfig::default();
-    let mut large = Large {
+    let mut large = LargeGroup {
         world: World::new(config, 1, 1),
         members: BTreeMap::new(),
         beats: 0,
@@ -121,7 +121,7 @@ fn a_large_group_moves_only_the_affected_members() {
         ..Default::default()
     };
     large.world.request(1, "c", request);
-    let owned = |large: &Large| -> Vec<usize> {
+    let owned = |large: &LargeGroup| -> Vec<usize> {
         let of = |member: &Member| member.owned.values().map(Vec::len).sum();
         large.members.values().map(of).collect()
     };
@@ -133,7 +133,7 @@ fn a_large_group_moves_only_the_affected_members() {
         "one lost: settled by {beats} beats, {records} records, {moved} members have something new"
     );
     assert_eq!(
-        moved, SHARE,
+        moved, PARTITIONS_PER_MEMBER,
         "each partition of the lost one goes to another"
     );
     // One target record per member that gains a partition, and one epoch record per member.

@@ -19,19 +19,19 @@ use milena_protocol::{
 };
 use milena_testkit::for_each_seed;
 
-use crate::world::{GroupResponse, Seen, Token, World};
+use crate::world::{GroupResponse, Output, Token, World};
 
 const PARTITIONS: i32 = 5;
 const ROUND_MS: u64 = 400;
 /// The number of rounds with changes, and the maximum number of rounds until the group converges.
-const RESTLESS: u64 = 60;
-const SETTLING: u64 = 400;
+const CHURN_ROUNDS: u64 = 60;
+const CONVERGE_ROUNDS_MAX: u64 = 400;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Next {
+enum NextStep {
     Join,
     Sync,
-    Beat,
+    Heartbeat,
     /// A request is in flight.
     Wait,
 }
@@ -43,12 +43,12 @@ struct Client {
     /// The generation or the member epoch.
     generation: i32,
     owned: BTreeSet<i32>,
-    next: Next,
+    next: NextStep,
     /// The members that this client assigns as leader.
     members: Vec<Str>,
 }
 
-struct Mixed {
+struct MixedGroup {
     world: World,
     prng: Prng,
     clients: BTreeMap<u32, Client>,
@@ -62,8 +62,8 @@ struct Mixed {
 fn members_of_both_protocols_share_a_group() {
     let (mut changes, mut requests) = (0, 0);
     for_each_seed(60, |seed| {
-        let mut mixed = Mixed::new(seed);
-        for _ in 0..RESTLESS {
+        let mut mixed = MixedGroup::new(seed);
+        for _ in 0..CHURN_ROUNDS {
             mixed.change();
             mixed.round();
         }
@@ -75,8 +75,8 @@ fn members_of_both_protocols_share_a_group() {
     assert!(changes > 60, "groups change their kind: {changes}");
 }
 
-impl Mixed {
-    fn new(seed: u64) -> Mixed {
+impl MixedGroup {
+    fn new(seed: u64) -> MixedGroup {
         let mut config = GroupConfig {
             initial_rebalance_delay_ms: 0,
             ..GroupConfig::default()
@@ -86,7 +86,7 @@ impl Mixed {
         let mut world = World::new(config, 1, seed);
         world.topics.create("t", 1, PARTITIONS);
         world.elect(0);
-        Mixed {
+        MixedGroup {
             world,
             prng: Prng::new(seed),
             clients: BTreeMap::new(),
@@ -126,7 +126,7 @@ impl Mixed {
                 },
                 generation: 0,
                 owned: BTreeSet::new(),
-                next: Next::Join,
+                next: NextStep::Join,
                 members: Vec::new(),
             },
         );
@@ -183,22 +183,22 @@ impl Mixed {
     fn act(&mut self, at: u32) {
         let client = self.clients.get_mut(&at).expect("it is there");
         let (token, seen) = match (client.classic, client.next) {
-            (_, Next::Wait) => return,
+            (_, NextStep::Wait) => return,
             (false, _) => {
                 let request = beat(client);
                 self.world.request(1, "c", request)
             }
-            (true, Next::Join) => {
+            (true, NextStep::Join) => {
                 // The member revokes all partitions before it joins.
                 client.owned.clear();
                 let request = join(client);
                 self.world.request(9, "c", request)
             }
-            (true, Next::Sync) => {
+            (true, NextStep::Sync) => {
                 let request = sync(client);
                 self.world.request(5, "c", request)
             }
-            (true, Next::Beat) => {
+            (true, NextStep::Heartbeat) => {
                 let request = HeartbeatRequest {
                     group_id: "g".into(),
                     generation_id: client.generation,
@@ -208,14 +208,14 @@ impl Mixed {
                 self.world.request(4, "c", request)
             }
         };
-        self.clients.get_mut(&at).expect("it is there").next = Next::Wait;
+        self.clients.get_mut(&at).expect("it is there").next = NextStep::Wait;
         self.waiting.insert(token, at);
         self.learn(seen);
     }
 
-    fn learn(&mut self, seen: Vec<Seen>) {
+    fn learn(&mut self, seen: Vec<Output>) {
         for seen in seen {
-            let Seen::Reply(token, response) = seen else {
+            let Output::Reply(token, response) = seen else {
                 continue;
             };
             let Some(at) = self.waiting.remove(&token) else {
@@ -227,7 +227,7 @@ impl Mixed {
                 GroupResponse::SyncGroup(response) => synced(client, &response),
                 GroupResponse::Heartbeat(response) => {
                     client.next = match response.error_code {
-                        0 => Next::Beat,
+                        0 => NextStep::Heartbeat,
                         code => refused(client, code),
                     };
                 }
@@ -269,13 +269,13 @@ impl Mixed {
         if self.clients.is_empty() {
             self.add();
         }
-        for _ in 0..SETTLING {
+        for _ in 0..CONVERGE_ROUNDS_MAX {
             self.round();
             let owned: usize = self.clients.values().map(|client| client.owned.len()).sum();
             let calm = self
                 .clients
                 .values()
-                .all(|client| client.next == Next::Beat);
+                .all(|client| client.next == NextStep::Heartbeat);
             if owned == PARTITIONS as usize && calm {
                 return;
             }
@@ -362,7 +362,7 @@ fn joined(client: &mut Client, response: JoinGroupResponse) {
     client.id = response.member_id;
     client.generation = response.generation_id;
     client.members = response.members.into_iter().map(|m| m.member_id).collect();
-    client.next = Next::Sync;
+    client.next = NextStep::Sync;
 }
 
 fn synced(client: &mut Client, response: &SyncGroupResponse) {
@@ -374,14 +374,14 @@ fn synced(client: &mut Client, response: &SyncGroupResponse) {
     let (assignment, _) = read.expect("an assignment");
     let topics = assignment.assigned_partitions.into_iter();
     client.owned = topics.flat_map(|topic| topic.partitions).collect();
-    client.next = Next::Beat;
+    client.next = NextStep::Heartbeat;
 }
 
 fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
     if response.error_code != 0 {
         client.owned.clear();
         client.generation = 0;
-        client.next = Next::Join;
+        client.next = NextStep::Join;
         return;
     }
     client.generation = response.member_epoch;
@@ -389,14 +389,14 @@ fn on_heartbeat(client: &mut Client, response: ConsumerGroupHeartbeatResponse) {
         let topics = assignment.topic_partitions.into_iter();
         client.owned = topics.flat_map(|topic| topic.partitions).collect();
     }
-    client.next = Next::Beat;
+    client.next = NextStep::Heartbeat;
 }
 
 /// Handles an error as a classic member does. The member drops its id if the coordinator does not know it.
-fn refused(client: &mut Client, code: i16) -> Next {
+fn refused(client: &mut Client, code: i16) -> NextStep {
     client.owned.clear();
     if code == ErrorCode::UnknownMemberId.code() {
         client.id = Str::EMPTY;
     }
-    Next::Join
+    NextStep::Join
 }

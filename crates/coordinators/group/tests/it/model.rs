@@ -28,7 +28,7 @@ use milena_protocol::{
 use milena_testkit::{Arbitrary, for_each_seed};
 
 use crate::print::code;
-use crate::world::{GroupResponse, Seen, Token, World};
+use crate::world::{GroupResponse, Output, Token, World};
 
 const GROUP: &str = "g";
 const SESSION_MS: i32 = 10_000;
@@ -37,7 +37,7 @@ const HEARTBEAT_MS: u64 = 3_000;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Phase {
-    Out,
+    NotJoined,
     Joining(Token),
     /// The member has joined a generation and must send SyncGroup.
     Joined(Vec<(Str, String)>),
@@ -123,7 +123,7 @@ impl Run {
             version: *prng.pick(&[2, 3, 4, 5, 7, 8, 9]),
             member_id: Str::EMPTY,
             generation: -1,
-            phase: Phase::Out,
+            phase: Phase::NotJoined,
             assignment: None,
             heartbeat: None,
             last_heartbeat_ms: 0,
@@ -158,7 +158,7 @@ impl Run {
 
     fn chaos(&mut self) {
         match self.prng.below(100) {
-            0..=2 => self.world.logs.refuse = Some(*self.prng.pick(&REFUSALS)),
+            0..=2 => self.world.logs.refuse = Some(*self.prng.pick(&APPEND_ERRORS)),
             3..=9 => self.world.logs.refuse = None,
             10..=12 => self.world.logs.hold = true,
             13..=17 => {
@@ -204,7 +204,7 @@ impl Run {
         let at = self.prng.below(self.clients.len() as u64) as usize;
         let client = &mut self.clients[at];
         client.alive = !client.alive;
-        client.phase = Phase::Out;
+        client.phase = Phase::NotJoined;
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
         self.owners.retain(|_, owner| *owner != at);
@@ -227,7 +227,7 @@ impl Run {
     fn act(&mut self, at: usize) {
         let now_ms = self.world.now_ms;
         match self.clients[at].phase.clone() {
-            Phase::Out => self.join(at),
+            Phase::NotJoined => self.join(at),
             Phase::Joined(members) => self.sync(at, &members),
             Phase::Stable | Phase::Syncing(_)
                 if self.clients[at].heartbeat.is_none()
@@ -316,7 +316,7 @@ impl Run {
             }],
             ..Default::default()
         };
-        client.phase = Phase::Out;
+        client.phase = Phase::NotJoined;
         client.member_id = Str::EMPTY;
         client.heartbeat = None;
         self.owners.retain(|_, owner| *owner != at);
@@ -402,16 +402,16 @@ impl Run {
 
     // Responses.
 
-    fn take(&mut self, seen: Vec<Seen>) {
+    fn take(&mut self, seen: Vec<Output>) {
         for seen in seen {
             match seen {
-                Seen::Appended(record) => self.recorded(&record),
-                Seen::Refused(_) => self.refused += 1,
-                Seen::Within(..) | Seen::Ended(..) | Seen::Task(_) | Seen::TransactionEnded(..) => {
+                Output::Appended(record) => self.recorded(&record),
+                Output::Refused(_) => self.refused += 1,
+                Output::AppendedInTransaction(..) | Output::Marker(..) | Output::Task(_) | Output::TransactionEnded(..) => {
                     unreachable!("the model uses no transactions")
                 }
-                Seen::Loading(_) => {}
-                Seen::Reply(token, response) => self.on_response(token, response),
+                Output::Loading(_) => {}
+                Output::Reply(token, response) => self.on_response(token, response),
             }
         }
     }
@@ -506,7 +506,7 @@ impl Run {
 
     fn joined(&mut self, at: usize, response: JoinGroupResponse) {
         let client = &mut self.clients[at];
-        client.phase = Phase::Out;
+        client.phase = Phase::NotJoined;
         match code(response.error_code) {
             "NONE" => {}
             "MEMBER_ID_REQUIRED" => return client.member_id = response.member_id,
@@ -557,20 +557,20 @@ impl Run {
         let client = &mut self.clients[at];
         match code(error) {
             "NONE" => {}
-            "REBALANCE_IN_PROGRESS" => client.phase = Phase::Out,
+            "REBALANCE_IN_PROGRESS" => client.phase = Phase::NotJoined,
             "ILLEGAL_GENERATION" | "UNKNOWN_MEMBER_ID" | "FENCED_INSTANCE_ID" => {
-                client.phase = Phase::Out;
+                client.phase = Phase::NotJoined;
                 client.member_id = Str::EMPTY;
             }
             "COORDINATOR_NOT_AVAILABLE" | "NOT_COORDINATOR" => {
                 if matches!(client.phase, Phase::Syncing(_)) {
-                    client.phase = Phase::Out;
+                    client.phase = Phase::NotJoined;
                 }
             }
             other => panic!("a member is told {other}"),
         }
         let phase = &client.phase;
-        if *phase == Phase::Out {
+        if *phase == Phase::NotJoined {
             // Its other requests belong to its previous incarnation.
             client.heartbeat = None;
             self.owners.retain(|_, owner| *owner != at);
@@ -646,7 +646,7 @@ impl Run {
         };
         let share = self.clients[at].assignment.clone();
         self.clients[at].member_id = Str::EMPTY;
-        self.clients[at].phase = Phase::Out;
+        self.clients[at].phase = Phase::NotJoined;
         self.clients[at].heartbeat = None;
         let before = self.classic().expect("it is there").1;
         self.join(at);
@@ -659,7 +659,7 @@ impl Run {
 
 use milena_base::ErrorCode;
 
-const REFUSALS: [ErrorCode; 3] = [
+const APPEND_ERRORS: [ErrorCode; 3] = [
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::NotEnoughReplicas,
     ErrorCode::KafkaStorageError,

@@ -22,12 +22,12 @@ use milena_protocol::{
 use milena_testkit::{Command, check_each};
 
 use crate::print::{Names, code};
-use crate::world::{GroupRequest, GroupResponse, Seen, World};
+use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 #[test]
 fn share() {
     check_each("share", || {
-        let mut player = Player {
+        let mut player = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
             names: Names::default(),
             task: None,
@@ -36,13 +36,13 @@ fn share() {
     });
 }
 
-struct Player {
+struct TranscriptRunner {
     world: World,
     names: Names,
     task: Option<StateTask>,
 }
 
-impl Player {
+impl TranscriptRunner {
     fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let world = &mut self.world;
@@ -64,12 +64,12 @@ impl Player {
         lines.join("\n")
     }
 
-    fn print(&mut self, seen: Seen) -> String {
+    fn print(&mut self, seen: Output) -> String {
         match seen {
-            Seen::Appended(record) => format!("write {}", self.names.record(&record)),
-            Seen::Reply(_, response) => self.names.response(&response),
-            Seen::Loading(_) => "load".into(),
-            Seen::Task(task) => {
+            Output::Appended(record) => format!("write {}", self.names.record(&record)),
+            Output::Reply(_, response) => self.names.response(&response),
+            Output::Loading(_) => "load".into(),
+            Output::Task(task) => {
                 let mut line = format!("ask the store for {}:", task.group);
                 for (of, operation) in &task.partitions {
                     let of = format!("{}-{}", topic(of.topic_id), of.partition);
@@ -79,7 +79,7 @@ impl Player {
                             start_offset,
                         } => write!(line, " {of} from {start_offset} in {state_epoch}"),
                         StateOperation::Delete => write!(line, " {of} deleted"),
-                        StateOperation::Look => write!(line, " {of}?"),
+                        StateOperation::ReadProgress => write!(line, " {of}?"),
                     };
                 }
                 self.task = Some(task);
@@ -107,7 +107,7 @@ fn task_results(c: &Command, task: &StateTask) -> StateTaskResults {
         let result = if failed {
             Err(ErrorCode::CoordinatorNotAvailable)
         } else {
-            Ok((*operation == StateOperation::Look).then_some(look))
+            Ok((*operation == StateOperation::ReadProgress).then_some(look))
         };
         (*of, result)
     };

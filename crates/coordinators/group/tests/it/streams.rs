@@ -27,12 +27,12 @@ use milena_protocol::{
 use milena_testkit::{Command, check_each};
 
 use crate::print::{Names, code};
-use crate::world::{GroupRequest, GroupResponse, Seen, World};
+use crate::world::{GroupRequest, GroupResponse, Output, World};
 
 #[test]
 fn streams() {
     check_each("streams", || {
-        let mut player = Player {
+        let mut player = TranscriptRunner {
             world: World::new(GroupConfig::default(), 1, 1),
             names: Names::default(),
             epochs: BTreeMap::new(),
@@ -42,13 +42,13 @@ fn streams() {
     });
 }
 
-struct Player {
+struct TranscriptRunner {
     world: World,
     names: Names,
     epochs: BTreeMap<Str, i32>,
 }
 
-impl Player {
+impl TranscriptRunner {
     fn run_line(&mut self, line: &str) -> String {
         let c = Command::parse(line);
         let world = &mut self.world;
@@ -93,10 +93,10 @@ impl Player {
         *self.world.topics.4.lock().unwrap() = Some(settings);
     }
 
-    fn print(&mut self, seen: Seen) -> String {
+    fn print(&mut self, seen: Output) -> String {
         match seen {
-            Seen::Appended(record) => format!("write {}", self.names.record(&record)),
-            Seen::Reply(_, response) => {
+            Output::Appended(record) => format!("write {}", self.names.record(&record)),
+            Output::Reply(_, response) => {
                 if let GroupResponse::StreamsGroupHeartbeat(r) = &response
                     && r.response.error_code == 0
                 {
@@ -105,7 +105,7 @@ impl Player {
                 }
                 self.names.response(&response)
             }
-            Seen::Loading(_) => "load".into(),
+            Output::Loading(_) => "load".into(),
             _ => unreachable!("nothing is refused, and there are no transactions"),
         }
     }

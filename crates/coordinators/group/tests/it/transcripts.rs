@@ -30,7 +30,7 @@ use milena_testkit::{Command, check_each};
 use crate::consumer;
 use crate::print::Names;
 use crate::records;
-use crate::world::{GroupRequest, Seen, World};
+use crate::world::{GroupRequest, Output, World};
 
 #[test]
 fn classic() {
@@ -48,7 +48,7 @@ fn runtime() {
 }
 
 pub fn player() -> impl FnMut(&str) -> String {
-    let mut player = Player {
+    let mut player = TranscriptRunner {
         config: GroupConfig::default(),
         partitions: 1,
         world: None,
@@ -111,16 +111,16 @@ fn delete(c: &Command) -> GroupRequest {
 }
 
 /// Sends a transcript's commands to a coordinator.
-pub struct Player {
+pub struct TranscriptRunner {
     config: GroupConfig,
     partitions: i32,
     world: Option<World>,
     names: Names,
 }
 
-impl Player {
-    pub fn of(world: World) -> Player {
-        Player {
+impl TranscriptRunner {
+    pub fn of(world: World) -> TranscriptRunner {
+        TranscriptRunner {
             config: GroupConfig::default(),
             partitions: 1,
             world: Some(world),
@@ -221,25 +221,25 @@ impl Player {
         self.world().topics.configure(&group, settings);
     }
 
-    fn print(&mut self, seen: Vec<Seen>) -> String {
+    fn print(&mut self, seen: Vec<Output>) -> String {
         let lines = seen.into_iter().map(|seen| match seen {
-            Seen::Appended(record) => format!("write {}", self.names.record(&record)),
-            Seen::Within(producer, record) => {
+            Output::Appended(record) => format!("write {}", self.names.record(&record)),
+            Output::AppendedInTransaction(producer, record) => {
                 format!("write within {producer} {}", self.names.record(&record))
             }
-            Seen::Ended(producer, committed) => {
+            Output::Marker(producer, committed) => {
                 format!(
                     "end {producer} {}",
                     if committed { "commit" } else { "abort" }
                 )
             }
-            Seen::Refused(record) => format!("refused {}", self.names.record(&record)),
-            Seen::Loading(shard) => format!("load {shard}"),
-            Seen::Task(task) => format!("ask the store for {}", task.group),
-            Seen::TransactionEnded(token, error) => {
+            Output::Refused(record) => format!("refused {}", self.names.record(&record)),
+            Output::Loading(shard) => format!("load {shard}"),
+            Output::Task(task) => format!("ask the store for {}", task.group),
+            Output::TransactionEnded(token, error) => {
                 format!("[{}] TransactionEnded {error}", token.0)
             }
-            Seen::Reply(token, response) => {
+            Output::Reply(token, response) => {
                 format!("[{}] {}", token.0, self.names.response(&response))
             }
         });

@@ -9,7 +9,7 @@ use milena_coordinator::{FakeLogs, any_request};
 use milena_group::{
     Batch, ConsumerGroupSettings, DeletedTopic, Effect, Event, GroupConfig, GroupCoordinator,
     GroupShard, GroupShared, KeyValue, Marker, Payload, RequestContext, StateTask,
-    StateTaskResults, StreamsGroupSettings, StreamsHeartbeat, Topics, TopicsChanged, TopicsDeleted,
+    StateTaskResults, StreamsGroupSettings, StreamsHeartbeatResult, Topics, TopicsChanged, TopicsDeleted,
 };
 use milena_protocol::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ConsumerGroupDescribeRequest,
@@ -46,7 +46,7 @@ any_request! { GroupShard: GroupRequest GroupResponse {
     DescribeShareGroupOffsets DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
     AlterShareGroupOffsets AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
     DeleteShareGroupOffsets DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
-    StreamsGroupHeartbeat StreamsGroupHeartbeatRequest => StreamsHeartbeat;
+    StreamsGroupHeartbeat StreamsGroupHeartbeatRequest => StreamsHeartbeatResult;
     StreamsGroupDescribe StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
     StreamsGroupTopologyDescriptionUpdate StreamsGroupTopologyDescriptionUpdateRequest =>
         StreamsGroupTopologyDescriptionUpdateResponse;
@@ -146,12 +146,12 @@ impl Topics for FakeTopics {
 }
 
 /// An observable output.
-pub enum Seen {
+pub enum Output {
     Appended(KeyValue),
     /// Appended within this producer's transaction.
-    Within(i64, KeyValue),
+    AppendedInTransaction(i64, KeyValue),
     /// The end of this producer's transaction: whether committed.
-    Ended(i64, bool),
+    Marker(i64, bool),
     Refused(KeyValue),
     Loading(i32),
     Reply(Token, GroupResponse),
@@ -195,7 +195,7 @@ impl World {
         Now::from_millis(self.now_ms, WALL_MS + self.now_ms as i64)
     }
 
-    pub fn elect(&mut self, shard: i32) -> Vec<Seen> {
+    pub fn elect(&mut self, shard: i32) -> Vec<Output> {
         self.epoch += 1;
         let epoch = Epoch(self.epoch);
         let mut seen = self.step(Event::Elected { shard, epoch });
@@ -204,12 +204,12 @@ impl World {
     }
 
     /// Loads the shard's log.
-    pub fn finish_load(&mut self, shard: i32) -> Vec<Seen> {
+    pub fn finish_load(&mut self, shard: i32) -> Vec<Output> {
         let events = self.logs.load(shard, Epoch(self.epoch));
         self.steps(events)
     }
 
-    pub fn resign(&mut self, shard: i32) -> Vec<Seen> {
+    pub fn resign(&mut self, shard: i32) -> Vec<Output> {
         let epoch = None;
         self.step(Event::Resigned { shard, epoch })
     }
@@ -219,7 +219,7 @@ impl World {
         version: i16,
         client: &str,
         request: impl Into<GroupRequest>,
-    ) -> (Token, Vec<Seen>) {
+    ) -> (Token, Vec<Output>) {
         self.tokens += 1;
         let token = Token(self.tokens);
         let context = RequestContext {
@@ -235,12 +235,12 @@ impl World {
         (token, self.carry_out())
     }
 
-    pub fn step(&mut self, event: Event) -> Vec<Seen> {
+    pub fn step(&mut self, event: Event) -> Vec<Output> {
         self.coordinator.step(event, self.now());
         self.carry_out()
     }
 
-    fn steps(&mut self, events: Vec<Event>) -> Vec<Seen> {
+    fn steps(&mut self, events: Vec<Event>) -> Vec<Output> {
         events
             .into_iter()
             .flat_map(|event| self.step(event))
@@ -248,13 +248,13 @@ impl World {
     }
 
     /// Creates or expands a topic.
-    pub fn topic_changed(&mut self, name: &str, id: u64, partitions: i32) -> Vec<Seen> {
+    pub fn topic_changed(&mut self, name: &str, id: u64, partitions: i32) -> Vec<Output> {
         let created = self.topics.id(name).is_none();
         self.topics.create(name, id, partitions);
         self.notify_topics_changed(name, created)
     }
 
-    fn notify_topics_changed(&mut self, name: &str, created: bool) -> Vec<Seen> {
+    fn notify_topics_changed(&mut self, name: &str, created: bool) -> Vec<Output> {
         let names = [Str::copy(name)].into();
         let changed = TopicsChanged { names, created };
         self.coordinator.notify_all(&changed, self.now());
@@ -262,12 +262,12 @@ impl World {
     }
 
     /// Delivers the share coordinator's results.
-    pub fn deliver_results(&mut self, results: StateTaskResults) -> Vec<Seen> {
+    pub fn deliver_results(&mut self, results: StateTaskResults) -> Vec<Output> {
         self.coordinator.notify(0, results, self.now());
         self.carry_out()
     }
 
-    pub fn topic_deleted(&mut self, name: &str) -> Vec<Seen> {
+    pub fn topic_deleted(&mut self, name: &str) -> Vec<Output> {
         let id = self.topics.delete(name);
         let mut seen = self.notify_topics_changed(name, false);
         let name = Str::copy(name);
@@ -278,7 +278,7 @@ impl World {
     }
 
     /// Advances the clock, stopping at each deadline.
-    pub fn pass(&mut self, millis: u64) -> Vec<Seen> {
+    pub fn pass(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
         let mut seen = Vec::new();
         loop {
@@ -294,25 +294,25 @@ impl World {
     }
 
     /// Advances the high watermark to the end of each log.
-    pub fn release(&mut self) -> Vec<Seen> {
+    pub fn release(&mut self) -> Vec<Output> {
         let events = self.logs.release();
         self.steps(events)
     }
 
-    fn carry_out(&mut self) -> Vec<Seen> {
+    fn carry_out(&mut self) -> Vec<Output> {
         let mut seen = Vec::new();
         let effects: Vec<_> = std::iter::from_fn(|| self.coordinator.poll()).collect();
         let data = |records: Vec<KeyValue>| records.into_iter().map(Payload::Data).collect();
         for effect in effects {
             match effect {
-                Effect::Respond { to, response } => seen.push(Seen::Reply(to, response.into())),
+                Effect::Respond { to, response } => seen.push(Output::Reply(to, response.into())),
                 Effect::LargeResponse { to, response } => {
-                    seen.push(Seen::Reply(to, response.make().into()));
+                    seen.push(Output::Reply(to, response.make().into()));
                 }
                 Effect::TransactionEnded { to, error } => {
-                    seen.push(Seen::TransactionEnded(to, error));
+                    seen.push(Output::TransactionEnded(to, error));
                 }
-                Effect::Load { shard, .. } => seen.push(Seen::Loading(shard)),
+                Effect::Load { shard, .. } => seen.push(Output::Loading(shard)),
                 Effect::Append { shard, batch, .. } => seen.extend(match batch {
                     Batch::Records(records) => self.append(shard, -1, data(records)),
                     Batch::Transactional(producer, records) => {
@@ -324,23 +324,23 @@ impl World {
                         self.append(shard, marker.producer.id, vec![end])
                     }
                 }),
-                Effect::Task(task) => seen.push(Seen::Task(task)),
+                Effect::Task(task) => seen.push(Output::Task(task)),
             }
         }
         seen
     }
 
-    fn append(&mut self, shard: i32, producer_id: i64, payloads: Vec<Payload>) -> Vec<Seen> {
+    fn append(&mut self, shard: i32, producer_id: i64, payloads: Vec<Payload>) -> Vec<Output> {
         let seen_as = |payload: &Payload| match payload {
-            Payload::Data(record) if producer_id == -1 => Seen::Appended(record.clone()),
-            Payload::Data(record) => Seen::Within(producer_id, record.clone()),
-            Payload::EndTransaction { committed } => Seen::Ended(producer_id, *committed),
+            Payload::Data(record) if producer_id == -1 => Output::Appended(record.clone()),
+            Payload::Data(record) => Output::AppendedInTransaction(producer_id, record.clone()),
+            Payload::EndTransaction { committed } => Output::Marker(producer_id, *committed),
         };
         let refused = |payload: &Payload| match payload {
-            Payload::Data(record) => Some(Seen::Refused(record.clone())),
+            Payload::Data(record) => Some(Output::Refused(record.clone())),
             Payload::EndTransaction { .. } => None,
         };
-        let mut seen: Vec<Seen> = match self.logs.refuse {
+        let mut seen: Vec<Output> = match self.logs.refuse {
             None => payloads.iter().map(seen_as).collect(),
             Some(_) => payloads.iter().filter_map(refused).collect(),
         };
@@ -350,7 +350,7 @@ impl World {
     }
 
     /// Writes a transaction marker to a partition.
-    pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (Token, Vec<Seen>) {
+    pub fn end_transaction(&mut self, shard: i32, marker: Marker) -> (Token, Vec<Output>) {
         self.tokens += 1;
         let token = Token(self.tokens);
         let now = self.now();

@@ -3,7 +3,7 @@
 use milena_base::{ErrorCode, Now};
 use milena_protocol::Str;
 
-use super::cell::{Cell, End};
+use super::cell::{Cell, Outcome};
 use super::delays::tick_end;
 use super::runs::Run;
 use super::{Deliveries, DeliveryRules};
@@ -120,9 +120,9 @@ impl Deliveries {
                 continue;
             };
             let end = match part.is {
-                acknowledge_type::ACCEPT => End::Acknowledged,
-                acknowledge_type::REJECT if rules.has_dead_letters => End::Rejected,
-                acknowledge_type::REJECT => End::Dead,
+                acknowledge_type::ACCEPT => Outcome::Acknowledged,
+                acknowledge_type::REJECT if rules.has_dead_letters => Outcome::Rejected,
+                acknowledge_type::REJECT => Outcome::Dead,
                 acknowledge_type::RELEASE => {
                     self.release(run, count, rules, now);
                     continue;
@@ -133,7 +133,7 @@ impl Deliveries {
                     self.put(run.first, run.last, Cell::Acquired { count, lock });
                     continue;
                 }
-                _ => End::Archived,
+                _ => Outcome::Archived,
             };
             self.put(run.first, run.last, Cell::Ending { count, lock, end });
             self.mark(run.first, run.last);

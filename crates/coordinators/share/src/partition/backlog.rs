@@ -8,22 +8,22 @@ use super::delays::tick;
 
 /// A number of records and the offset of the first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct RecordCount {
     pub records: i64,
     pub first: Option<i64>,
 }
 
-impl Tally {
+impl RecordCount {
     /// Converts the fields of a message, in which −1 means no offset.
-    pub fn from_wire(records: i64, first: i64) -> Tally {
-        Tally {
+    pub fn from_wire(records: i64, first: i64) -> RecordCount {
+        RecordCount {
             records,
             first: (first >= 0).then_some(first),
         }
     }
 
     /// Returns the later of two tallies of the same records. A tally only grows.
-    pub(crate) fn or_later(self, other: Tally) -> Tally {
+    pub(crate) fn or_later(self, other: RecordCount) -> RecordCount {
         if other.records > self.records {
             other
         } else {
@@ -41,13 +41,13 @@ impl Tally {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backlog {
     /// Available to the next fetch.
-    pub ready: Tally,
+    pub ready: RecordCount,
     /// Held by a member.
-    pub locked: Tally,
+    pub locked: RecordCount,
     /// Waiting for their due time.
-    pub delayed: Tally,
+    pub delayed: RecordCount,
     /// Rejected or delivered too often since the group's start offset was last reset.
-    pub dead: Tally,
+    pub dead: RecordCount,
 }
 
 impl Deliveries {

@@ -10,7 +10,7 @@ pub(super) const DUE: u32 = 1;
 
 /// How the delivery of a record ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum Outcome {
     Acknowledged,
     /// There was nothing to deliver.
     Archived,
@@ -22,23 +22,23 @@ pub(super) enum End {
     Exhausted,
 }
 
-impl End {
+impl Outcome {
     fn state(self) -> DeliveryState {
         match self {
-            End::Acknowledged => DeliveryState::Acknowledged,
-            End::Archived | End::Dead => DeliveryState::Archived,
-            End::Rejected | End::Exhausted => DeliveryState::Archiving,
+            Outcome::Acknowledged => DeliveryState::Acknowledged,
+            Outcome::Archived | Outcome::Dead => DeliveryState::Archived,
+            Outcome::Rejected | Outcome::Exhausted => DeliveryState::Archiving,
         }
     }
 
     /// Whether no dead letter remains to be written.
     pub fn is_final(self) -> bool {
-        matches!(self, End::Acknowledged | End::Archived | End::Dead)
+        matches!(self, Outcome::Acknowledged | Outcome::Archived | Outcome::Dead)
     }
 
     /// Whether the group has abandoned the record.
     pub fn is_dead(self) -> bool {
-        matches!(self, End::Dead | End::Rejected | End::Exhausted)
+        matches!(self, Outcome::Dead | Outcome::Rejected | Outcome::Exhausted)
     }
 }
 
@@ -50,9 +50,9 @@ pub(super) enum Cell {
     /// A member holds it under this lock.
     Acquired { count: i16, lock: u32 },
     /// The member has acknowledged it. It stays locked until the acknowledgement is stored.
-    Ending { count: i16, lock: u32, end: End },
+    Ending { count: i16, lock: u32, end: Outcome },
     /// It will not be delivered again, but may still need a dead letter.
-    Ended { count: i16, end: End },
+    Ended { count: i16, end: Outcome },
 }
 
 impl Cell {
@@ -61,15 +61,15 @@ impl Cell {
     /// An offset without a record for the group. The share coordinator does not know of it.
     pub const SKIPPED: Cell = Cell::Ended {
         count: 0,
-        end: End::Archived,
+        end: Outcome::Archived,
     };
 
     /// A finished record whose end is stored. It keeps no delivery count, so that it merges with its neighbours.
-    pub fn settled(end: End) -> Cell {
+    pub fn settled(end: Outcome) -> Cell {
         let end = if end.is_dead() {
-            End::Dead
+            Outcome::Dead
         } else {
-            End::Acknowledged
+            Outcome::Acknowledged
         };
         Cell::Ended { count: 0, end }
     }
@@ -79,7 +79,7 @@ impl Cell {
             self,
             Cell::Ended {
                 count: 0,
-                end: End::Acknowledged | End::Dead
+                end: Outcome::Acknowledged | Outcome::Dead
             }
         )
     }
@@ -129,12 +129,12 @@ impl Cell {
         let (state, count) = (batch.state, batch.count);
         let ended = |end| Cell::Ended { count, end };
         match state {
-            s if s == DeliveryState::Acknowledged as i8 => Cell::settled(End::Acknowledged),
-            s if s == DeliveryState::Archived as i8 => Cell::settled(End::Dead),
+            s if s == DeliveryState::Acknowledged as i8 => Cell::settled(Outcome::Acknowledged),
+            s if s == DeliveryState::Archived as i8 => Cell::settled(Outcome::Dead),
             s if s == DeliveryState::Archiving as i8 && count >= deliveries_max => {
-                ended(End::Exhausted)
+                ended(Outcome::Exhausted)
             }
-            s if s == DeliveryState::Archiving as i8 => ended(End::Rejected),
+            s if s == DeliveryState::Archiving as i8 => ended(Outcome::Rejected),
             // A state from a later release must not lose the record.
             _ => Cell::Available { count, due: NEW },
         }

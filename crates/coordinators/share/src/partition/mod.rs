@@ -31,14 +31,14 @@ use milena_config::ReleaseDelays;
 use crate::{Batches, StateBatch};
 pub use acknowledge::{Acknowledgement, acknowledge_type};
 pub use acquire::{AcquireRequest, Acquired, Acquisition, LogBatch};
-pub use backlog::{Backlog, Tally};
+pub use backlog::{Backlog, RecordCount};
 use capacity::snapshot_bytes;
-use cell::{Cell, DUE, End};
+use cell::{Cell, DUE, Outcome};
 use delays::{DueIndex, TickClock, due_after, tick};
 use locks::Locks;
 pub use rules::DeliveryRules;
 use runs::{Offsets, Run, Runs, offsets_of};
-use saving::Writing;
+use saving::InFlightWrite;
 pub use saving::{DeadLetter, StateWrite};
 
 /// The deliveries of one partition to one share group.
@@ -56,10 +56,10 @@ pub struct Deliveries {
     /// The number of finished records in the window.
     complete: i64,
     /// The abandoned records before the window.
-    dead: Tally,
+    dead: RecordCount,
     /// The offsets with changes that are not stored.
     unsaved: Offsets,
-    writing: Option<Writing>,
+    writing: Option<InFlightWrite>,
     /// The number of the last write that was started.
     writes: u64,
     /// When to write the start offset even if nothing else has changed.
@@ -81,7 +81,7 @@ impl Deliveries {
     pub fn load(
         start: i64,
         batches: &Batches,
-        dead: Tally,
+        dead: RecordCount,
         rules: &DeliveryRules,
         now: Now,
     ) -> Deliveries {
@@ -243,8 +243,8 @@ impl Deliveries {
     fn release(&mut self, run: Run<Cell>, count: i16, rules: &DeliveryRules, now: Now) {
         let ended = |end| Cell::Ended { count, end };
         let cell = match (count >= rules.deliveries_max, rules.has_dead_letters) {
-            (true, true) => ended(End::Exhausted),
-            (true, false) => ended(End::Dead),
+            (true, true) => ended(Outcome::Exhausted),
+            (true, false) => ended(Outcome::Dead),
             (false, _) => Cell::Available {
                 count,
                 due: due_after(rules.delays.after(count), now),

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use milena_base::{Instant, Now};
 
-use super::cell::{Cell, End};
+use super::cell::{Cell, Outcome};
 use super::runs::{Offsets, Run};
-use super::{Deliveries, DeliveryRules, Tally};
+use super::{Deliveries, DeliveryRules, RecordCount};
 use crate::StateBatch;
 
 /// The backoff after a failed write, unless an acknowledgement is waiting.
@@ -14,7 +14,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A write that is in flight.
 #[derive(Clone, Debug)]
-pub(super) struct Writing {
+pub(super) struct InFlightWrite {
     number: u64,
     begun: Instant,
     /// The records that it stores, except those that have changed since.
@@ -31,7 +31,7 @@ pub struct StateWrite {
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
     /// The abandoned records before the start offset.
-    pub dead: Tally,
+    pub dead: RecordCount,
 }
 
 /// Records that need dead letters. [`Deliveries::dead_letter_written`] must be called afterwards.
@@ -45,12 +45,12 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    pub(super) fn of(first: i64, last: i64, deliveries: i16, end: End) -> DeadLetter {
+    pub(super) fn of(first: i64, last: i64, deliveries: i16, end: Outcome) -> DeadLetter {
         DeadLetter {
             first,
             last,
             deliveries,
-            is_rejected: end == End::Rejected,
+            is_rejected: end == Outcome::Rejected,
         }
     }
 }
@@ -130,7 +130,7 @@ impl Deliveries {
             batches: batches.collect(),
             dead: self.dead,
         };
-        self.writing = Some(Writing {
+        self.writing = Some(InFlightWrite {
             number: self.writes,
             begun: now.mono,
             offsets,
@@ -181,7 +181,7 @@ impl Deliveries {
             let is_settled = |offset| self.runs.get(offset).is_some_and(|cell| cell.is_settled());
             if is_settled(first - 1) && is_settled(last + 1) {
                 // The highest count replaces whatever is stored for a record that was compacted away.
-                let (count, end) = (i16::MAX, End::Acknowledged);
+                let (count, end) = (i16::MAX, Outcome::Acknowledged);
                 self.put(first, last, Cell::Ended { count, end });
                 self.mark(first, last);
             }
@@ -225,7 +225,7 @@ impl Deliveries {
             _ => None,
         });
         for (run, count) in archiving.collect::<Vec<_>>() {
-            let end = End::Dead;
+            let end = Outcome::Dead;
             self.put(run.first, run.last, Cell::Ended { count, end });
             self.mark(run.first, run.last);
         }

@@ -12,7 +12,7 @@ use super::{ShardContext, Write};
 use crate::SharePartition;
 
 /// A partition's error code, with a message if the code is not enough.
-pub(super) type Refused = (ErrorCode, Option<&'static str>);
+pub(super) type PartitionError = (ErrorCode, Option<&'static str>);
 
 /// An API of the share coordinator, as used for a single share partition.
 pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<ShareShard> {
@@ -35,7 +35,7 @@ pub trait StateRequest: Request<Response: Send> + milena_coordinator::Request<Sh
 pub(super) type ByTopic<T> = Vec<(Uuid, Vec<T>)>;
 
 /// The coordinator's side of an API.
-pub(super) trait Decides: StateRequest {
+pub(super) trait StateHandler: StateRequest {
     /// The group id and the partitions of the request.
     fn parts(self) -> (Str, ByTopic<Self::PartitionData>);
 
@@ -43,7 +43,7 @@ pub(super) trait Decides: StateRequest {
 
     fn partition(data: &Self::PartitionData) -> i32;
 
-    fn refusal(partition: i32, refused: Refused) -> Self::PartitionResult;
+    fn refusal(partition: i32, refused: PartitionError) -> Self::PartitionResult;
 
     /// Returns the result, and the record that must be committed before the response is sent.
     fn decide(
@@ -51,16 +51,16 @@ pub(super) trait Decides: StateRequest {
         of: &SharePartition,
         shard: &ShareShard,
         now_ms: i64,
-    ) -> Result<(Self::PartitionResult, Option<ShareRecord>), Refused>;
+    ) -> Result<(Self::PartitionResult, Option<ShareRecord>), PartitionError>;
 }
 
 /// One partition of a request.
-struct PartitionOperation<R: Decides> {
+struct PartitionOperation<R: StateHandler> {
     of: SharePartition,
     data: R::PartitionData,
 }
 
-impl<R: Decides> ShardOperation<ShareShard> for PartitionOperation<R> {
+impl<R: StateHandler> ShardOperation<ShareShard> for PartitionOperation<R> {
     type Output = R::PartitionResult;
 
     /// A read also waits until everything that it saw is committed.
@@ -85,7 +85,7 @@ impl<R: Decides> ShardOperation<ShareShard> for PartitionOperation<R> {
 }
 
 /// Passes each partition to its shard. If the group id is empty or a topic has no partitions, the response is empty.
-pub(super) fn dispatch<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<ShareShard, To>, to: To, now: Now) {
+pub(super) fn dispatch<R: StateHandler, Destination>(request: R, dispatcher: &mut Dispatcher<ShareShard, Destination>, to: Destination, now: Now) {
     let (group, topics) = request.parts();
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         return dispatcher.respond(to, R::response(Vec::new()));
@@ -111,7 +111,7 @@ pub(super) fn dispatch<R: Decides, To>(request: R, dispatcher: &mut Dispatcher<S
 }
 
 /// Rejects a negative partition index or epoch.
-pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), Refused> {
+pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), PartitionError> {
     let invalid = |reason| Err((ErrorCode::InvalidRequest, Some(reason)));
     if partition < 0 {
         invalid("The partition must not be negative.")
@@ -122,7 +122,7 @@ pub(super) fn check_numbers(partition: i32, epochs: &[i32]) -> Result<(), Refuse
     }
 }
 
-pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<(), Refused> {
+pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<(), PartitionError> {
     if shard
         .shared
         .cluster
@@ -139,10 +139,10 @@ pub(super) fn check_exists(of: &SharePartition, shard: &ShareShard) -> Result<()
 macro_rules! state_api {
     ($request:ident $requests:ident::$request_topic:ident => $response:ident $responses:ident::$response_topic:ident, $decide:path $(, unknown: $($unknown:ident)+)?) => {
         impl milena_coordinator::Request<crate::store::ShareShard> for $request {
-            fn dispatch<To>(
+            fn dispatch<Destination>(
                 self,
-                dispatcher: &mut milena_coordinator::Dispatcher<crate::store::ShareShard, To>,
-                to: To,
+                dispatcher: &mut milena_coordinator::Dispatcher<crate::store::ShareShard, Destination>,
+                to: Destination,
                 _: milena_coordinator::RequestContext,
                 now: milena_base::Now,
             ) {
@@ -184,7 +184,7 @@ macro_rules! state_api {
             }
         }
 
-        impl crate::store::api::Decides for $request {
+        impl crate::store::api::StateHandler for $request {
             fn parts(
                 self,
             ) -> (
@@ -216,7 +216,7 @@ macro_rules! state_api {
 
             // Only some of the result types have more fields.
             #[allow(clippy::needless_update)]
-            fn refusal(partition: i32, (error, message): crate::store::api::Refused) -> Self::PartitionResult {
+            fn refusal(partition: i32, (error, message): crate::store::api::PartitionError) -> Self::PartitionResult {
                 $responses::PartitionResult {
                     partition,
                     error_code: error.code(),
@@ -230,7 +230,7 @@ macro_rules! state_api {
                 of: &crate::SharePartition,
                 shard: &crate::store::ShareShard,
                 now_ms: i64,
-            ) -> Result<(Self::PartitionResult, Option<crate::store::ShareRecord>), crate::store::api::Refused>
+            ) -> Result<(Self::PartitionResult, Option<crate::store::ShareRecord>), crate::store::api::PartitionError>
             {
                 $decide(data, of, shard, now_ms)
             }

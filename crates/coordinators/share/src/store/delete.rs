@@ -5,7 +5,7 @@ use milena_protocol::delete_share_group_state_response::{self as responses, Part
 use milena_protocol::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 
 use super::ShareRecord;
-use super::api::{Refused, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, check_exists, check_numbers, state_api};
 use super::shard::ShareShard;
 use crate::SharePartition;
 
@@ -19,7 +19,7 @@ fn delete(
     of: &SharePartition,
     shard: &ShareShard,
     _: i64,
-) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
+) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
     check_numbers(of.partition, &[])?;
     check_exists(of, shard)?;
     let result = PartitionResult {

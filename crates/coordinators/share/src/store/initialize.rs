@@ -7,11 +7,11 @@ use milena_protocol::initialize_share_group_state_response::{self as responses, 
 use milena_protocol::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 
 use super::ShareRecord;
-use super::api::{Refused, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, check_exists, check_numbers, state_api};
 use super::record::Snapshot;
 use super::shard::ShareShard;
 use super::state::ShareState;
-use crate::{SharePartition, Tally};
+use crate::{SharePartition, RecordCount};
 
 state_api! {
     InitializeShareGroupStateRequest requests::InitializeStateData =>
@@ -23,7 +23,7 @@ fn initialize(
     of: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
-) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
+) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
     check_numbers(of.partition, &[data.state_epoch])?;
     let before = shard.states().get(of);
     if before.is_some_and(|state| state.state_epoch() > data.state_epoch) {
@@ -39,7 +39,7 @@ fn initialize(
         created_ms: now_ms,
         written_ms: now_ms,
         batches: Vec::new(),
-        dead: Tally::default(),
+        dead: RecordCount::default(),
     };
     let result = PartitionResult {
         partition: of.partition,

@@ -6,9 +6,9 @@ use milena_protocol::read_share_group_state_response::{self as responses, Partit
 use milena_protocol::{ReadShareGroupStateRequest, ReadShareGroupStateResponse};
 
 use super::ShareRecord;
-use super::api::{Refused, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, check_exists, check_numbers, state_api};
 use super::shard::ShareShard;
-use super::state::Written;
+use super::state::LeaderWrite;
 use crate::SharePartition;
 
 state_api! {
@@ -21,7 +21,7 @@ fn read(
     of: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
-) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
+) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
     check_numbers(of.partition, &[data.leader_epoch])?;
     let reason = "The share partition cannot be read because its group has not initialized it.";
     let state = shard.states().get(of);
@@ -42,7 +42,7 @@ fn read(
     if state.leader_epoch_max == data.leader_epoch {
         return Ok((result, None));
     }
-    let update = state.updated_by(Written {
+    let update = state.updated_by(LeaderWrite {
         leader_epoch: data.leader_epoch,
         start_offset: state.start_offset(),
         delivery_complete_count: state.delivery_complete_count(),

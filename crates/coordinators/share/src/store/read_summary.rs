@@ -7,7 +7,7 @@ use milena_protocol::read_share_group_state_summary_response::{
 use milena_protocol::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 
 use super::ShareRecord;
-use super::api::{Refused, StateRequest, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, StateRequest, check_exists, check_numbers, state_api};
 use super::shard::ShareShard;
 use crate::SharePartition;
 
@@ -22,7 +22,7 @@ fn summary(
     of: &SharePartition,
     shard: &ShareShard,
     _: i64,
-) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
+) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
     check_numbers(of.partition, &[])?;
     check_exists(of, shard)?;
     let mut result = ReadShareGroupStateSummaryRequest::unstored(of.partition);

@@ -7,7 +7,7 @@ use milena_protocol::{
 };
 
 use crate::batches::StateBatch;
-use crate::{SharePartition, Tally};
+use crate::{SharePartition, RecordCount};
 
 /// The version in which both values are written.
 const VERSION: i16 = 0;
@@ -38,7 +38,7 @@ pub struct Snapshot {
     pub written_ms: i64,
     pub batches: Vec<StateBatch>,
     /// The abandoned records that are not in `batches`. They are stored in tagged fields that Kafka ignores.
-    pub dead: Tally,
+    pub dead: RecordCount,
 }
 
 /// A change of a share partition's state.
@@ -51,7 +51,7 @@ pub struct Update {
     pub start_offset: i64,
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
-    pub dead: Tally,
+    pub dead: RecordCount,
 }
 
 impl ShareRecord {
@@ -138,7 +138,7 @@ fn snapshot(value: &ShareSnapshotValue) -> Snapshot {
         created_ms: value.create_timestamp,
         written_ms: value.write_timestamp,
         batches: value.state_batches.iter().map(Into::into).collect(),
-        dead: Tally::from_wire(value.dead_records, value.first_dead),
+        dead: RecordCount::from_wire(value.dead_records, value.first_dead),
     }
 }
 
@@ -162,6 +162,6 @@ fn update(value: &ShareUpdateValue) -> Update {
         start_offset: value.start_offset,
         delivery_complete_count: value.delivery_complete_count,
         batches: value.state_batches.iter().map(Into::into).collect(),
-        dead: Tally::from_wire(value.dead_records, value.first_dead),
+        dead: RecordCount::from_wire(value.dead_records, value.first_dead),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use milena_base::Offset;
 
 use super::record::{Snapshot, Update};
-use crate::Tally;
+use crate::RecordCount;
 use crate::batches::{Batches, StateBatch};
 
 /// The state of a share partition; a clone is cheap.
@@ -23,13 +23,13 @@ pub struct ShareState {
 }
 
 /// The contents of a leader's write.
-pub(super) struct Written {
+pub(super) struct LeaderWrite {
     pub leader_epoch: i32,
     pub start_offset: i64,
     pub delivery_complete_count: i32,
     pub batches: Vec<StateBatch>,
     /// See [`Snapshot::dead`].
-    pub dead: Tally,
+    pub dead: RecordCount,
 }
 
 impl ShareState {
@@ -82,7 +82,7 @@ impl ShareState {
 
     /// Converts a leader's write to an update. The start offset never decreases, and neither does the count for one
     /// start offset.
-    pub(super) fn updated_by(&self, written: Written) -> Update {
+    pub(super) fn updated_by(&self, written: LeaderWrite) -> Update {
         let now = &self.now;
         let start_offset = written.start_offset.max(now.start_offset);
         let count = written.delivery_complete_count;
@@ -134,7 +134,7 @@ impl ShareState {
     }
 
     /// See [`Snapshot::dead`].
-    pub fn dead(&self) -> Tally {
+    pub fn dead(&self) -> RecordCount {
         self.now.dead
     }
 

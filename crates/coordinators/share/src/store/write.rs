@@ -6,11 +6,11 @@ use milena_protocol::write_share_group_state_response::{self as responses, Parti
 use milena_protocol::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 
 use super::ShareRecord;
-use super::api::{Refused, check_exists, check_numbers, state_api};
+use super::api::{PartitionError, check_exists, check_numbers, state_api};
 use super::shard::ShareShard;
-use super::state::Written;
+use super::state::LeaderWrite;
 use crate::batches::StateBatch;
-use crate::{SharePartition, Tally};
+use crate::{SharePartition, RecordCount};
 
 state_api! {
     WriteShareGroupStateRequest requests::WriteStateData =>
@@ -22,7 +22,7 @@ fn write(
     of: &SharePartition,
     shard: &ShareShard,
     now_ms: i64,
-) -> Result<(PartitionResult, Option<ShareRecord>), Refused> {
+) -> Result<(PartitionResult, Option<ShareRecord>), PartitionError> {
     check_numbers(of.partition, &[data.leader_epoch, data.state_epoch])?;
     let invalid = |reason| (ErrorCode::InvalidRequest, Some(reason));
     let batches: Vec<StateBatch> = data.state_batches.iter().map(Into::into).collect();
@@ -38,12 +38,12 @@ fn write(
         return Err((ErrorCode::FencedStateEpoch, None));
     }
     check_exists(of, shard)?;
-    let update = state.updated_by(Written {
+    let update = state.updated_by(LeaderWrite {
         leader_epoch: state.leader_epoch(),
         start_offset: data.start_offset,
         delivery_complete_count: data.delivery_complete_count,
         batches,
-        dead: Tally::from_wire(data.dead_records, data.first_dead),
+        dead: RecordCount::from_wire(data.dead_records, data.first_dead),
     });
     let result = PartitionResult {
         partition: of.partition,

@@ -13,11 +13,11 @@ use milena_protocol::{
 use milena_share::acknowledge_type::{ACCEPT, REJECT, RELEASE};
 use milena_share::{
     Acknowledgement, AcquireRequest, Batches, Deliveries, DeliveryRules, LogBatch, ShareConfig,
-    SharePartition, StateBatch, StateRequest, Tally, state_bytes_max,
+    SharePartition, StateBatch, StateRequest, RecordCount, state_bytes_max,
 };
 use milena_testkit::kept_memory;
 
-use crate::world::{MESSAGE_BYTES_MAX, Seen, StateResponse, T, World};
+use crate::world::{MESSAGE_BYTES_MAX, Output, StateResponse, T, World};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -56,7 +56,7 @@ impl Store {
         }
     }
 
-    fn write(&mut self, start_offset: i64, batches: &[StateBatch], dead: Tally) {
+    fn write(&mut self, start_offset: i64, batches: &[StateBatch], dead: RecordCount) {
         let data = WriteState {
             start_offset,
             state_batches: batches.iter().map(Into::into).collect(),
@@ -67,7 +67,7 @@ impl Store {
         let request = WriteShareGroupStateRequest::of_one(&self.of, data);
         for seen in self.world.request(request.into()) {
             match seen {
-                Seen::Appended(record) => {
+                Output::Appended(record) => {
                     let bytes = record.key.len() + record.value.map_or(0, |value| value.len());
                     assert!(
                         bytes + 100 <= MESSAGE_BYTES_MAX,
@@ -77,7 +77,7 @@ impl Store {
                     self.snapshots +=
                         usize::from(matches!(key, ShareCoordinatorKey::ShareSnapshot(_)));
                 }
-                Seen::Reply(StateResponse::Write(response)) => {
+                Output::Reply(StateResponse::Write(response)) => {
                     assert_eq!(response.results[0].partitions[0].error_code, 0);
                 }
                 _ => {}
@@ -88,7 +88,7 @@ impl Store {
     /// Whether the state fits into a snapshot.
     fn can_snapshot(&mut self) -> bool {
         let before = self.snapshots;
-        (0..6).for_each(|_| self.write(-1, &[], Tally::default()));
+        (0..6).for_each(|_| self.write(-1, &[], RecordCount::default()));
         self.snapshots > before
     }
 
@@ -96,7 +96,7 @@ impl Store {
     fn load(&mut self, now: Now) -> Deliveries {
         self.world.elect();
         let request = ReadShareGroupStateRequest::of_one(&self.of, read::PartitionData::default());
-        let Some(Seen::Reply(StateResponse::Read(response))) =
+        let Some(Output::Reply(StateResponse::Read(response))) =
             self.world.request(request.into()).pop()
         else {
             panic!("no response");
@@ -106,7 +106,7 @@ impl Store {
             state.state_batches.iter().map(Into::into),
             state.start_offset,
         );
-        let dead = Tally::from_wire(state.dead_records, state.first_dead);
+        let dead = RecordCount::from_wire(state.dead_records, state.first_dead);
         Deliveries::load(state.start_offset, &batches, dead, &rules(), now)
     }
 }
@@ -276,7 +276,7 @@ fn a_state_that_is_already_too_large_stays_writable_and_drains() {
             due_ms: 0,
         };
         let batches: Vec<_> = offsets.iter().map(accepted).collect();
-        queue.store.write(0, &batches, Tally::default());
+        queue.store.write(0, &batches, RecordCount::default());
     }
     assert!(!queue.store.can_snapshot());
     queue.drain();
@@ -286,7 +286,7 @@ fn a_state_that_is_already_too_large_stays_writable_and_drains() {
 fn a_million_delayed_jobs_fit_into_64_mib_and_block_no_other_job() {
     const JOBS: i64 = 1_000_000;
     let (rules, now) = (rules(), Now::default());
-    let mut leader = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, now);
+    let mut leader = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     // Each has its own due time, and the last one is due first.
     let wait = |offset: i64| Duration::from_secs((JOBS - offset) as u64);
     let bytes = kept_memory(|| (0..JOBS).for_each(|at| leader.delay(at, wait(at), &rules, now)));

@@ -9,7 +9,7 @@ use milena_config::ReleaseDelays;
 use milena_protocol::Str;
 use milena_share::{
     Acknowledgement, AcquireRequest, Acquired, Acquisition, Batches, Deliveries, DeliveryRules,
-    LogBatch, StateWrite, Tally, acknowledge_type,
+    LogBatch, StateWrite, RecordCount, acknowledge_type,
 };
 use milena_testkit::kept_memory;
 
@@ -45,13 +45,13 @@ enum Step {
         member: usize,
     },
     /// The dead letters are written.
-    Bury,
+    WriteDeadLetters,
     Trim,
 }
 
 /// What is known of one record from outside.
 #[derive(Clone, Debug, Default)]
-struct Story {
+struct RecordHistory {
     /// The member that has it, and until when.
     held: Option<(usize, u64)>,
     /// The delivery count that was told last, and whether the leader is still the same.
@@ -75,7 +75,7 @@ struct World {
     writing: Option<StateWrite>,
     /// Records whose accept is final once this write is answered.
     waiting: Vec<(u64, i64)>,
-    stories: BTreeMap<i64, Story>,
+    stories: BTreeMap<i64, RecordHistory>,
     dead_letters: BTreeSet<i64>,
     seconds: u64,
 }
@@ -86,13 +86,13 @@ impl World {
         let visible = log.iter().filter(|batch| !batch.is_hidden);
         let offsets = visible.flat_map(|batch| batch.first..=batch.last);
         World {
-            stories: offsets.map(|offset| (offset, Story::default())).collect(),
+            stories: offsets.map(|offset| (offset, RecordHistory::default())).collect(),
             log_start: log[0].first,
             start: log[0].first,
             deliveries: Deliveries::load(
                 log[0].first,
                 &batches,
-                Tally::default(),
+                RecordCount::default(),
                 &rules,
                 Now::default(),
             ),
@@ -132,7 +132,7 @@ impl World {
                 let its = its.filter(|story| story.held.is_some_and(|(of, _)| of == member));
                 its.for_each(|story| story.held = None);
             }
-            Step::Bury => {
+            Step::WriteDeadLetters => {
                 for letter in self.deliveries.take_dead_letters() {
                     let dead = letter.first..=letter.last;
                     self.dead_letters.extend(dead);
@@ -192,7 +192,7 @@ impl World {
             assert!((1..=story.last_count + 1).contains(&count), "{offset}: {count}");
         }
         assert!(count <= self.rules.deliveries_max);
-        *story = Story {
+        *story = RecordHistory {
             held: Some((member, seconds + LOCK.as_secs())),
             last_count: count,
             same_leader: true,
@@ -275,7 +275,7 @@ impl World {
         self.deliveries = Deliveries::load(
             self.start,
             &self.batches,
-            Tally::default(),
+            RecordCount::default(),
             &self.rules,
             now,
         );
@@ -292,7 +292,7 @@ impl World {
                 succeeded: true,
                 kept: true,
             });
-            self.take(Step::Bury);
+            self.take(Step::WriteDeadLetters);
             let got = self.fetch(0, 2);
             for _ in 0..got {
                 let (member, first, what) = (0, true, acknowledge_type::ACCEPT);
@@ -423,7 +423,7 @@ fn any_step(prng: &mut Prng) -> Step {
         9 => Step::Stored { succeeded, kept },
         10 if succeeded => Step::Stored { succeeded, kept },
         10 => Step::Elect { kept },
-        11 => Step::Bury,
+        11 => Step::WriteDeadLetters,
         _ if succeeded => Step::Leave { member },
         _ => Step::Trim,
     }
@@ -508,7 +508,7 @@ fn delayed_records_do_not_hold_up_others() {
         ..DeliveryRules::default()
     };
     let mut store = Batches::default();
-    let mut deliveries = Deliveries::load(0, &store, Tally::default(), &rules, Now::default());
+    let mut deliveries = Deliveries::load(0, &store, RecordCount::default(), &rules, Now::default());
     let mut write = |deliveries: &mut Deliveries, now| {
         while let Some(write) = deliveries.next_write(now) {
             store.merge(write.batches, write.start_offset);
@@ -555,7 +555,7 @@ fn delayed_records_do_not_hold_up_others() {
     );
     // A new leader waits only for the rest of the delay.
     let now = Now::from_millis(5000, 3_000_000);
-    let mut loaded = Deliveries::load(0, &stored, Tally::default(), &rules, now);
+    let mut loaded = Deliveries::load(0, &stored, RecordCount::default(), &rules, now);
     assert_eq!(loaded.next(&rules, at(604)), Some(100_100));
     assert_eq!(loaded.next(&rules, at(605)), Some(0));
 }
@@ -567,7 +567,7 @@ fn a_million_locked_records_are_small() {
         let mut deliveries = Deliveries::load(
             0,
             &Batches::default(),
-            Tally::default(),
+            RecordCount::default(),
             &rules,
             Now::default(),
         );
@@ -604,7 +604,7 @@ fn a_million_locked_records_are_small() {
 fn a_lease_counts_from_the_start_of_a_successful_write() {
     let (rules, lease) = (DeliveryRules::default(), Duration::from_secs(4));
     let at = |seconds: u64| Now::from_millis(seconds * 1000, 0);
-    let mut deliveries = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, at(0));
+    let mut deliveries = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, at(0));
     assert!(!deliveries.confirm(lease, at(0)));
     let write = deliveries.next_write(at(0)).expect("the store is asked");
     assert!(!deliveries.confirm(lease, at(1)));
@@ -629,7 +629,7 @@ fn a_lease_counts_from_the_start_of_a_successful_write() {
 #[test]
 fn a_repeatedly_failing_batch_is_delivered_in_halves_and_then_record_by_record() {
     let (rules, now) = (DeliveryRules::default(), Now::default());
-    let mut deliveries = Deliveries::load(0, &Batches::default(), Tally::default(), &rules, now);
+    let mut deliveries = Deliveries::load(0, &Batches::default(), RecordCount::default(), &rules, now);
     let half = [&[50][..], &[1; 50]].concat();
     for expected in [&[100; 3][..], &half, &half].concat() {
         let acquisition = take(&mut deliveries, &rules, 100, now);

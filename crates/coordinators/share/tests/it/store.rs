@@ -16,7 +16,7 @@ use milena_protocol::{
 use milena_share::{ShareConfig, StateBatch};
 use milena_testkit::{Command, check_each};
 
-use crate::world::{Seen, StateRequest, StateResponse, T, U, World};
+use crate::world::{Output, StateRequest, StateResponse, T, U, World};
 
 #[test]
 fn transcripts() {
@@ -104,11 +104,11 @@ fn request(c: &Command) -> StateRequest {
     }
 }
 
-fn print(seen: Seen) -> String {
+fn print(seen: Output) -> String {
     match seen {
-        Seen::Appended(record) => format!("write {}", record_text(&record)),
-        Seen::Prune(prune) => format!("delete records before {}", prune.before),
-        Seen::Reply(response) => response_text(&response),
+        Output::Appended(record) => format!("write {}", record_text(&record)),
+        Output::Prune(prune) => format!("delete records before {}", prune.before),
+        Output::Reply(response) => response_text(&response),
     }
 }
 

@@ -46,7 +46,7 @@ impl Cluster for Topics {
 }
 
 /// What the outside sees.
-pub enum Seen {
+pub enum Output {
     Appended(KeyValue),
     Prune(Prune),
     Reply(StateResponse),
@@ -81,7 +81,7 @@ impl World {
     }
 
     /// Another broker led the partition meanwhile.
-    pub fn elect(&mut self) -> Vec<Seen> {
+    pub fn elect(&mut self) -> Vec<Output> {
         self.epoch += 2;
         let (shard, epoch) = (0, Epoch(self.epoch));
         let resigned = Some(Epoch(self.epoch - 1));
@@ -97,7 +97,7 @@ impl World {
     }
 
     /// The topic `u` is deleted; the coordinator hears of it where `notify`.
-    pub fn delete_topic(&mut self, notify: bool) -> Vec<Seen> {
+    pub fn delete_topic(&mut self, notify: bool) -> Vec<Output> {
         self.topics.0.lock().unwrap().retain(|(id, _)| *id != U);
         if notify {
             let removed = TopicsRemoved(Arc::new([U].into()));
@@ -106,7 +106,7 @@ impl World {
         self.carry_out()
     }
 
-    pub fn request(&mut self, request: StateRequest) -> Vec<Seen> {
+    pub fn request(&mut self, request: StateRequest) -> Vec<Output> {
         let context = RequestContext {
             api_version: 1,
             client_id: Str::EMPTY,
@@ -119,7 +119,7 @@ impl World {
     }
 
     /// Lets time pass, from deadline to deadline.
-    pub fn pass(&mut self, millis: u64) -> Vec<Seen> {
+    pub fn pass(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
         let mut seen = Vec::new();
         while let Some(at) = self.coordinator.next_deadline().map(|at| at.as_millis())
@@ -132,25 +132,25 @@ impl World {
         seen
     }
 
-    fn step(&mut self, event: Event) -> Vec<Seen> {
+    fn step(&mut self, event: Event) -> Vec<Output> {
         let now = self.now();
         self.coordinator.step(event, now);
         self.carry_out()
     }
 
-    fn carry_out(&mut self) -> Vec<Seen> {
+    fn carry_out(&mut self) -> Vec<Output> {
         let mut seen = Vec::new();
         while let Some(effect) = self.coordinator.poll() {
             match effect {
-                Effect::Task(prune) => seen.push(Seen::Prune(prune)),
-                Effect::Respond { response: result, .. } => seen.push(Seen::Reply(result.into())),
+                Effect::Task(prune) => seen.push(Output::Prune(prune)),
+                Effect::Respond { response: result, .. } => seen.push(Output::Reply(result.into())),
                 Effect::Load { .. } => {}
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),
                     ..
                 } => {
-                    seen.extend(records.iter().cloned().map(Seen::Appended));
+                    seen.extend(records.iter().cloned().map(Output::Appended));
                     let payloads = records.into_iter().map(Payload::Data).collect();
                     for event in self.logs.append(shard, -1, payloads) {
                         let now = self.now();

@@ -23,7 +23,7 @@ use milena_txn::{
     Event, KeyValue, LoadedRecord, Markers, Payload, Producer, State, TxnConfig, TxnShard,
 };
 
-use crate::world::{Seen, Token, TxnRequest, TxnResponse, World};
+use crate::world::{Output, Token, TxnRequest, TxnResponse, World};
 
 const STRING_BYTES_MAX: usize = 32_767;
 
@@ -227,7 +227,7 @@ impl Run {
         self.check(seen);
     }
 
-    fn move_shard(&mut self) -> Vec<Seen> {
+    fn move_shard(&mut self) -> Vec<Output> {
         // Uncommitted records may or may not survive a move; here they do.
         let shard = self.prng.below(2) as i32;
         self.world.due.retain(|markers| markers.shard != shard);
@@ -236,9 +236,9 @@ impl Run {
         seen
     }
 
-    fn learn(&mut self, id: Option<Str>, seen: &[Seen]) {
+    fn learn(&mut self, id: Option<Str>, seen: &[Output]) {
         for seen in seen {
-            let Seen::Reply(_, response) = seen else {
+            let Output::Reply(_, response) = seen else {
                 continue;
             };
             let producer = match &**response {
@@ -259,17 +259,17 @@ impl Run {
         }
     }
 
-    fn check(&mut self, seen: Vec<Seen>) {
+    fn check(&mut self, seen: Vec<Output>) {
         for seen in seen {
             match seen {
-                Seen::Reply(token, response) => {
+                Output::Reply(token, response) => {
                     let version = self.waiting.remove(&token);
                     encode(&response, version.expect("one answer to each request"));
                     self.responses += 1;
                 }
-                Seen::Markers(markers) => self.check_markers(&markers),
-                Seen::Appended(record) => self.check_record(record),
-                Seen::Refused(_) | Seen::Loading(_) => {}
+                Output::Markers(markers) => self.check_markers(&markers),
+                Output::Appended(record) => self.check_record(record),
+                Output::Refused(_) | Output::Loading(_) => {}
             }
         }
     }
@@ -334,7 +334,7 @@ impl Run {
         );
         self.waiting.insert(token, 2);
         for seen in &seen {
-            if let Seen::Reply(_, response) = seen
+            if let Output::Reply(_, response) = seen
                 && let TxnResponse::ListTransactions(r) = &**response
             {
                 let states: BTreeSet<&str> = r

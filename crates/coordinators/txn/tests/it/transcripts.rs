@@ -16,12 +16,12 @@ use milena_protocol::{
 use milena_testkit::{Command, check_each};
 use milena_txn::{KeyValue, Markers, TxnConfig};
 
-use crate::world::{Seen, TxnRequest, TxnResponse, World};
+use crate::world::{Output, TxnRequest, TxnResponse, World};
 
 #[test]
 fn transcripts() {
     check_each(".", || {
-        let mut player = Player {
+        let mut player = TranscriptRunner {
             config: TxnConfig::default(),
             world: None,
         };
@@ -29,12 +29,12 @@ fn transcripts() {
     });
 }
 
-struct Player {
+struct TranscriptRunner {
     config: TxnConfig,
     world: Option<World>,
 }
 
-impl Player {
+impl TranscriptRunner {
     fn world(&mut self) -> &mut World {
         let config = &self.config;
         self.world
@@ -93,10 +93,10 @@ impl Player {
     }
 
     /// Initializes producers until one has this epoch.
-    fn spin(&mut self, id: &str, epoch: i16) -> Vec<Seen> {
+    fn spin(&mut self, id: &str, epoch: i16) -> Vec<Output> {
         loop {
             let mut seen = self.init_producer(id);
-            if let Some(Seen::Reply(_, response)) = seen.pop()
+            if let Some(Output::Reply(_, response)) = seen.pop()
                 && let TxnResponse::InitProducerId(r) = &*response
                 && r.producer_epoch == epoch
             {
@@ -105,7 +105,7 @@ impl Player {
         }
     }
 
-    fn init_producer(&mut self, id: &str) -> Vec<Seen> {
+    fn init_producer(&mut self, id: &str) -> Vec<Output> {
         let (version, request) = request(&Command::parse(&format!("init id={id}")));
         self.world().request(version, request).1
     }
@@ -232,13 +232,13 @@ fn topics(c: &Command) -> Vec<AddPartitionsToTxnTopic> {
     topics
 }
 
-fn print(seen: Seen) -> String {
+fn print(seen: Output) -> String {
     match seen {
-        Seen::Appended(record) => format!("write {}", record_text(&record)),
-        Seen::Refused(record) => format!("refused {}", record_text(&record)),
-        Seen::Loading(shard) => format!("load {shard}"),
-        Seen::Markers(markers) => markers_text(&markers),
-        Seen::Reply(token, response) => format!("[{}] {}", token.0, response_text(&response)),
+        Output::Appended(record) => format!("write {}", record_text(&record)),
+        Output::Refused(record) => format!("refused {}", record_text(&record)),
+        Output::Loading(shard) => format!("load {shard}"),
+        Output::Markers(markers) => markers_text(&markers),
+        Output::Reply(token, response) => format!("[{}] {}", token.0, response_text(&response)),
     }
 }
 

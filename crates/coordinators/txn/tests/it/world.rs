@@ -78,7 +78,7 @@ impl Cluster for FakeCluster {
 }
 
 /// An observable output.
-pub enum Seen {
+pub enum Output {
     Appended(KeyValue),
     Refused(KeyValue),
     Loading(i32),
@@ -125,7 +125,7 @@ impl World {
         Now::from_millis(self.now_ms, self.now_ms as i64)
     }
 
-    pub fn elect(&mut self, shard: i32) -> Vec<Seen> {
+    pub fn elect(&mut self, shard: i32) -> Vec<Output> {
         self.epoch += 1;
         let epoch = Epoch(self.epoch);
         let mut seen = self.step(Event::Elected { shard, epoch });
@@ -134,11 +134,11 @@ impl World {
         seen
     }
 
-    pub fn resign(&mut self, shard: i32) -> Vec<Seen> {
+    pub fn resign(&mut self, shard: i32) -> Vec<Output> {
         self.step(Event::Resigned { shard, epoch: None })
     }
 
-    pub fn request(&mut self, version: i16, request: TxnRequest) -> (Token, Vec<Seen>) {
+    pub fn request(&mut self, version: i16, request: TxnRequest) -> (Token, Vec<Output>) {
         self.tokens += 1;
         let token = Token(self.tokens);
         let context = RequestContext {
@@ -153,7 +153,7 @@ impl World {
     }
 
     /// Writes all pending markers.
-    pub fn write_markers(&mut self) -> Vec<Seen> {
+    pub fn write_markers(&mut self) -> Vec<Output> {
         let mut seen = Vec::new();
         for markers in std::mem::take(&mut self.due) {
             let written = MarkersWritten::from(&markers);
@@ -164,13 +164,13 @@ impl World {
         seen
     }
 
-    pub fn step(&mut self, event: Event) -> Vec<Seen> {
+    pub fn step(&mut self, event: Event) -> Vec<Output> {
         let now = self.now();
         self.coordinator.step(event, now);
         self.carry_out()
     }
 
-    fn steps(&mut self, events: Vec<Event>) -> Vec<Seen> {
+    fn steps(&mut self, events: Vec<Event>) -> Vec<Output> {
         events
             .into_iter()
             .flat_map(|event| self.step(event))
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Advances the clock, stopping at each deadline.
-    pub fn pass(&mut self, millis: u64) -> Vec<Seen> {
+    pub fn pass(&mut self, millis: u64) -> Vec<Output> {
         let end = self.now_ms + millis;
         let mut seen = Vec::new();
         loop {
@@ -194,25 +194,25 @@ impl World {
     }
 
     /// Advances the high watermark to the end of each log.
-    pub fn release(&mut self) -> Vec<Seen> {
+    pub fn release(&mut self) -> Vec<Output> {
         let events = self.logs.release();
         self.steps(events)
     }
 
-    fn carry_out(&mut self) -> Vec<Seen> {
+    fn carry_out(&mut self) -> Vec<Output> {
         let mut seen = Vec::new();
         let effects: Vec<_> = std::iter::from_fn(|| self.coordinator.poll()).collect();
         for effect in effects {
             match effect {
                 Effect::Task(markers) => {
                     self.due.push(markers.clone());
-                    seen.push(Seen::Markers(markers));
+                    seen.push(Output::Markers(markers));
                 }
                 Effect::Respond { to, response } => {
-                    seen.push(Seen::Reply(to, Box::new(response.into())));
+                    seen.push(Output::Reply(to, Box::new(response.into())));
                 }
                 Effect::LargeResponse { .. } => unreachable!("it asks for none"),
-                Effect::Load { shard, .. } => seen.push(Seen::Loading(shard)),
+                Effect::Load { shard, .. } => seen.push(Output::Loading(shard)),
                 Effect::Append {
                     shard,
                     batch: Batch::Records(records),
@@ -226,12 +226,12 @@ impl World {
         seen
     }
 
-    fn append(&mut self, shard: i32, records: Vec<KeyValue>) -> Vec<Seen> {
+    fn append(&mut self, shard: i32, records: Vec<KeyValue>) -> Vec<Output> {
         let seen_as = match self.logs.refuse {
-            None => Seen::Appended,
-            Some(_) => Seen::Refused,
+            None => Output::Appended,
+            Some(_) => Output::Refused,
         };
-        let mut seen: Vec<Seen> = records.iter().cloned().map(seen_as).collect();
+        let mut seen: Vec<Output> = records.iter().cloned().map(seen_as).collect();
         let payloads = records.into_iter().map(Payload::Data).collect();
         let events = self.logs.append(shard, -1, payloads);
         seen.extend(self.steps(events));

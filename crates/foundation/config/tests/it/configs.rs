@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use milena_config::alter::{self, AlterOp, ConfigValues, Context, Refused, ResourceType};
+use milena_config::alter::{self, AlterOp, ConfigValues, Context, AlterError, ResourceType};
 use milena_config::{ConfigEntry, Layers, NodeConfig, Properties};
 use milena_testkit::check;
 
@@ -101,7 +101,7 @@ impl Machine {
     }
 
     /// `alter KIND NAME OP KEY=VALUE …`, `replace KIND NAME KEY=VALUE …`.
-    fn alter(&mut self, verb: &str, rest: &str) -> Result<String, Refused> {
+    fn alter(&mut self, verb: &str, rest: &str) -> Result<String, AlterError> {
         let mut words = rest.split_whitespace();
         let (kind, name) = (kind(words.next().unwrap()), name(words.next().unwrap()));
         let current = self.configs(kind, &name);

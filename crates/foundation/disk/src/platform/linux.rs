@@ -51,7 +51,7 @@ pub fn file_system(path: &Path) -> io::Result<Option<Arc<dyn FileSystem>>> {
         return Ok(None);
     }
     let path = path.to_path_buf();
-    Ok(Some(Arc::new(System { dir, path })))
+    Ok(Some(Arc::new(LinuxFileSystem { dir, path })))
 }
 
 fn is_at_least(release: &str, least: (u32, u32)) -> bool {
@@ -64,12 +64,12 @@ fn is_at_least(release: &str, least: (u32, u32)) -> bool {
 
 /// `syncfs` reports write failures that occurred since this file descriptor was opened.
 #[derive(Debug)]
-struct System {
+struct LinuxFileSystem {
     dir: File,
     path: PathBuf,
 }
 
-impl FileSystem for System {
+impl FileSystem for LinuxFileSystem {
     fn sync(&self) -> io::Result<()> {
         rustix::fs::syncfs(&self.dir)
             .map_err(|error| DiskError::wrap(Op::SyncAll, &self.path, error))

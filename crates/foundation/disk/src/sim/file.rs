@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::state::{MachineState, PartDone, at, powerless};
+use super::state::{MachineState, Completion, at, powerless};
 use crate::{Advice, DirLock, File, FileSystem, Op};
 
 /// After this many calls, on average, the kernel writes some pages to the disk without a sync.
@@ -57,9 +57,9 @@ impl SimFile {
         state.digest.word(position);
         state.digest.bytes(bytes);
         let length = match result.done {
-            PartDone::Nothing => 0,
-            PartDone::Part => state.prng.below(bytes.len() as u64 + 1),
-            PartDone::All => bytes.len() as u64,
+            Completion::Nothing => 0,
+            Completion::Part => state.prng.below(bytes.len() as u64 + 1),
+            Completion::All => bytes.len() as u64,
         };
         let fits = state.fitting(self.id, position, length)?;
         let (now, mut prng) = (state.now, state.prng.fork());
@@ -96,14 +96,14 @@ impl SimFile {
         let result = state.change(Op::Sync, &self.path)?;
         let (lies, mut prng) = (state.sync_lies, state.prng.fork());
         let stopped = state.crashed.is_some();
-        state.failures += u64::from(result.done == PartDone::Part);
+        state.failures += u64::from(result.done == Completion::Part);
         let file = state.tree.file_mut(self.id)?;
         match result.done {
             _ if lies => {}
-            PartDone::All => file.sync(),
-            PartDone::Part if stopped => file.write_back_some(&mut prng),
-            PartDone::Part => file.sync_fails(),
-            PartDone::Nothing => {}
+            Completion::All => file.sync(),
+            Completion::Part if stopped => file.write_back_some(&mut prng),
+            Completion::Part => file.sync_fails(),
+            Completion::Nothing => {}
         }
         result.error.map_or(Ok(()), Err)
     }
@@ -169,7 +169,7 @@ impl Drop for SimFile {
 }
 
 /// The file system of the simulated disk.
-pub(super) struct SimSystem {
+pub(super) struct SimFileSystem {
     pub state: Arc<Mutex<MachineState>>,
     pub boot: u64,
     /// Number of failed syncs when this value was created.
@@ -177,13 +177,13 @@ pub(super) struct SimSystem {
     pub path: PathBuf,
 }
 
-impl fmt::Debug for SimSystem {
+impl fmt::Debug for SimFileSystem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SimSystem({}, boot {})", self.path.display(), self.boot)
     }
 }
 
-impl SimSystem {
+impl SimFileSystem {
     fn sync_all(&self) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.boot != self.boot {
@@ -193,10 +193,10 @@ impl SimSystem {
         let (lies, stopped) = (state.sync_lies, state.crashed.is_some());
         match result.done {
             _ if lies => {}
-            PartDone::All => state.tree.sync_all(),
-            PartDone::Part if !stopped => state.tree.sync_all_fails(),
+            Completion::All => state.tree.sync_all(),
+            Completion::Part if !stopped => state.tree.sync_all_fails(),
             // The next power cut decides what was written.
-            PartDone::Part | PartDone::Nothing => {}
+            Completion::Part | Completion::Nothing => {}
         }
         match result.error {
             None if state.failures > self.failures => Err(io::Error::other("a write had failed")),
@@ -206,7 +206,7 @@ impl SimSystem {
     }
 }
 
-impl FileSystem for SimSystem {
+impl FileSystem for SimFileSystem {
     fn sync(&self) -> io::Result<()> {
         self.sync_all().map_err(at(Op::SyncAll, &self.path))
     }

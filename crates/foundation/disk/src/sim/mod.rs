@@ -19,8 +19,8 @@ use milena_base::Timestamp;
 
 use crate::{DirEntry, DirLock, Disk, File, FileSystem, Op, OpenFiles, OpenMode, Space, Stat};
 use content::SurvivalChance;
-use file::{SimFile, SimLock, SimSystem};
-use state::{MachineState, PartDone, PlannedFault, at};
+use file::{SimFile, SimLock, SimFileSystem};
+use state::{MachineState, Completion, PlannedFault, at};
 
 /// The space of a disk without a quota.
 const SPACE_WITHOUT_QUOTA: u64 = 1 << 40;
@@ -228,7 +228,7 @@ impl Disk for SimDisk {
         looked
             .and_then(|()| state.tree.find(path))
             .map_err(at(Op::Open, path))?;
-        Ok(Some(Arc::new(SimSystem {
+        Ok(Some(Arc::new(SimFileSystem {
             boot: state.boot,
             failures: state.failures,
             state: self.state.clone(),
@@ -377,7 +377,7 @@ fn lock_node(state: &mut MachineState, path: &Path) -> io::Result<u64> {
         }
         Err(_) => {
             let result = state.change(Op::Lock, path)?;
-            if let (PartDone::Nothing | PartDone::Part, Some(error)) = (result.done, result.error) {
+            if let (Completion::Nothing | Completion::Part, Some(error)) = (result.done, result.error) {
                 return Err(error);
             }
             state.tree.add_file(path, state.now)?

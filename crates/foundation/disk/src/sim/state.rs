@@ -12,7 +12,7 @@ use crate::{DiskError, Op};
 
 /// The part of an operation that is carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PartDone {
+pub(super) enum Completion {
     Nothing,
     Part,
     All,
@@ -20,13 +20,13 @@ pub(super) enum PartDone {
 
 /// The outcome of an operation: how much of it is applied, and what is returned to the caller.
 pub(super) struct CallResult {
-    pub done: PartDone,
+    pub done: Completion,
     pub error: Option<io::Error>,
 }
 
 impl CallResult {
     const SUCCESS: CallResult = CallResult {
-        done: PartDone::All,
+        done: Completion::All,
         error: None,
     };
 }
@@ -105,16 +105,16 @@ impl MachineState {
             self.crash_at = None;
             self.crashed = Some(format!("{op:?} {}", path.display()));
             let done = match self.prng.below(3) {
-                0 => PartDone::Nothing,
-                1 => PartDone::Part,
-                _ => PartDone::All,
+                0 => Completion::Nothing,
+                1 => Completion::Part,
+                _ => Completion::All,
             };
             let error = Some(powerless());
             return Ok(CallResult { done, error });
         }
         Ok(match self.due_fault(op, path) {
             Some(kind) => CallResult {
-                done: PartDone::Part,
+                done: Completion::Part,
                 error: Some(injected(kind)),
             },
             None => CallResult::SUCCESS,
@@ -129,7 +129,7 @@ impl MachineState {
         act: impl FnOnce(&mut MachineState) -> io::Result<()>,
     ) -> io::Result<()> {
         let result = self.change(op, path)?;
-        if result.done == PartDone::All {
+        if result.done == Completion::All {
             act(self)?;
         }
         result.error.map_or(Ok(()), Err)

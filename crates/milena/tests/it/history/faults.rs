@@ -10,10 +10,10 @@ use milena_base::Prng;
 use super::nodes::Nodes;
 use super::{OPS, TOPIC, World};
 use crate::cluster::until;
-use crate::replication::network::Spaces;
+use crate::replication::network::Namespaces;
 
 /// The number of client operations before a fault ends.
-const OPS_MEANWHILE: u64 = 100;
+const OPS_DURING_FAULT: u64 = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -33,9 +33,9 @@ enum Fault {
     Disconnect,
 }
 
-const ALONE: [Fault; 3] = [Fault::Kill, Fault::Restart, Fault::ShortPause];
-const AMONG_OTHERS: [Fault; 4] = [Fault::Kill, Fault::Pause, Fault::Restart, Fault::ShortPause];
-const BETWEEN_SPACES: [Fault; 3] = [Fault::Isolate, Fault::OneWay, Fault::Disconnect];
+const SINGLE_NODE_FAULTS: [Fault; 3] = [Fault::Kill, Fault::Restart, Fault::ShortPause];
+const CLUSTER_FAULTS: [Fault; 4] = [Fault::Kill, Fault::Pause, Fault::Restart, Fault::ShortPause];
+const NETWORK_FAULTS: [Fault; 3] = [Fault::Isolate, Fault::OneWay, Fault::Disconnect];
 
 /// The node that a fault targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,9 +95,9 @@ impl Faults {
 
 fn kinds(nodes: &Nodes) -> Vec<Fault> {
     match (nodes, nodes.spaces()) {
-        (Nodes::One { .. }, _) => ALONE.to_vec(),
-        (_, None) => AMONG_OTHERS.to_vec(),
-        (_, Some(_)) => [&AMONG_OTHERS[..], &BETWEEN_SPACES].concat(),
+        (Nodes::One { .. }, _) => SINGLE_NODE_FAULTS.to_vec(),
+        (_, None) => CLUSTER_FAULTS.to_vec(),
+        (_, Some(_)) => [&CLUSTER_FAULTS[..], &NETWORK_FAULTS].concat(),
     }
 }
 
@@ -116,7 +116,7 @@ fn node_of(target: Target, prng: &mut Prng, nodes: &Nodes, world: &World) -> i32
 }
 
 fn strike(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &World) {
-    let others_go_on = || world.await_ops(OPS_MEANWHILE);
+    let others_go_on = || world.await_ops(OPS_DURING_FAULT);
     match fault {
         Fault::Kill => {
             nodes.take(id).kill();
@@ -148,10 +148,10 @@ fn strike(fault: Fault, id: i32, prng: &mut Prng, nodes: &mut Nodes, world: &Wor
             }
         }
     }
-    world.await_ops(OPS_MEANWHILE);
+    world.await_ops(OPS_DURING_FAULT);
 }
 
-fn cut_off(spaces: &Spaces, id: i32, both_ways: bool, meanwhile: impl Fn()) {
+fn cut_off(spaces: &Namespaces, id: i32, both_ways: bool, meanwhile: impl Fn()) {
     let others = (1..=3).filter(|other| *other != id);
     let ways = others.flat_map(|other| [(id, other), (other, id)]);
     let ways: Vec<(i32, i32)> = ways.filter(|(from, _)| both_ways || *from == id).collect();

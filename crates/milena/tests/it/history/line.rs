@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use milena_base::ErrorCode;
 use milena_protocol::{FindCoordinatorRequest, Request, Str};
 
-use super::{IN_TIME, TOPIC, World};
+use super::{WAIT_TIMEOUT, TOPIC, World};
 use crate::wire::Wire;
 
 const PAUSE: Duration = Duration::from_millis(5);
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The destination of a request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum To {
+pub enum Destination {
     Any,
     /// The leader of a partition.
     Leader(u32),
@@ -24,21 +24,21 @@ pub enum To {
     Coordinator(String),
 }
 
-pub struct Line<'a> {
+pub struct Connections<'a> {
     world: &'a World,
-    wires: BTreeMap<To, Wire>,
+    wires: BTreeMap<Destination, Wire>,
 }
 
-impl<'a> Line<'a> {
-    pub fn new(world: &'a World) -> Line<'a> {
-        Line {
+impl<'a> Connections<'a> {
+    pub fn new(world: &'a World) -> Connections<'a> {
+        Connections {
             world,
             wires: BTreeMap::new(),
         }
     }
 
     /// Makes one attempt. Returns `None` if the node is unreachable or disconnects before responding.
-    pub fn call<R: Request>(&mut self, to: &To, request: &R, version: i16) -> Option<R::Response> {
+    pub fn call<R: Request>(&mut self, to: &Destination, request: &R, version: i16) -> Option<R::Response> {
         if !self.wires.contains_key(to) {
             let Some(wire) = self.find(to) else {
                 std::thread::sleep(PAUSE);
@@ -55,19 +55,19 @@ impl<'a> Line<'a> {
     }
 
     /// Forces a new lookup before the next request.
-    pub fn forget(&mut self, to: &To) {
+    pub fn forget(&mut self, to: &Destination) {
         self.wires.remove(to);
     }
 
-    fn find(&self, to: &To) -> Option<Wire> {
+    fn find(&self, to: &Destination) -> Option<Wire> {
         let client = &self.world.client;
         match to {
-            To::Any => client.any(),
-            To::Leader(partition) => {
+            Destination::Any => client.any(),
+            Destination::Leader(partition) => {
                 let (_, address) = client.leader(TOPIC, *partition as i32)?;
                 Wire::try_connect(&address)
             }
-            To::Coordinator(name) => {
+            Destination::Coordinator(name) => {
                 let find = FindCoordinatorRequest {
                     key_type: 1,
                     coordinator_keys: vec![Str::copy(name)],
@@ -83,12 +83,12 @@ impl<'a> Line<'a> {
     /// Retries until `accept` accepts a response, including after lost responses.
     pub fn insist<R: Request, T>(
         &mut self,
-        to: &To,
+        to: &Destination,
         request: &R,
         version: i16,
         mut accept: impl FnMut(R::Response) -> Option<T>,
     ) -> T {
-        let deadline = Instant::now() + IN_TIME;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut last = "none".to_owned();
         loop {
             if let Some(response) = self.call(to, request, version) {

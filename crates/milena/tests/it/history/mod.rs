@@ -18,8 +18,8 @@ use milena_base::{Prng, Uuid};
 use milena_testkit::history::{Op, Outcome, Rules, Step, check};
 
 use crate::replication::cluster::Client;
-use crate::replication::network::{Network, Spaces};
-use crate::transactional::{NEW, OLD};
+use crate::replication::network::{Network, Namespaces};
+use crate::transactional::{TV2, TV1};
 use faults::Faults;
 use nodes::Nodes;
 
@@ -27,7 +27,7 @@ pub const TOPIC: &str = "history";
 const PARTITIONS: i32 = 4;
 /// The number of operations between two faults.
 const OPS: u64 = 250;
-const IN_TIME: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state shared by all clients of a run.
 pub struct World {
@@ -84,7 +84,7 @@ impl World {
 
     pub fn await_ops(&self, count: u64) {
         let target = self.count.load(Ordering::Relaxed) + count;
-        let deadline = Instant::now() + IN_TIME;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while self.count.load(Ordering::Relaxed) < target {
             assert!(Instant::now() < deadline, "the clients stand still");
             thread::sleep(Duration::from_millis(5));
@@ -93,9 +93,9 @@ impl World {
 }
 
 /// Stops all clients on drop, even if the run fails.
-struct EndAll<'a>(&'a World);
+struct StopOnDrop<'a>(&'a World);
 
-impl Drop for EndAll<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.over.store(true, Ordering::Relaxed);
         self.0.writing.store(false, Ordering::Relaxed);
@@ -113,7 +113,7 @@ fn a_history_with_faults_has_no_anomaly() {
     let seed = number("MILENA_HISTORY_SEED", 1);
     let faults = number("MILENA_HISTORY_FAULTS", 3);
     let count = number("MILENA_HISTORY_NODES", 1);
-    for (protocol, versions, faults) in [("TV2", NEW, faults), ("TV1", OLD, faults.div_ceil(2))] {
+    for (protocol, versions, faults) in [("TV2", TV2, faults), ("TV1", TV1, faults.div_ceil(2))] {
         let mut nodes = Nodes::start(count, &[]);
         nodes.create_topic(&nodes.client());
         let mut met = Faults::default();
@@ -142,7 +142,7 @@ fn cluster_under_faults(seed: u64, faults: u64, records: u64, network: Network) 
     let mut met = Faults::default();
     let plan = Plan {
         seed,
-        versions: NEW,
+        versions: TV2,
         pause: Duration::ZERO,
     };
     let ops = run(&plan, &mut nodes, |world, nodes, mut prng| {
@@ -165,7 +165,7 @@ fn a_cluster_under_faults_has_no_anomaly() {
 #[test]
 #[ignore = "long: cargo xtask faults"]
 fn many_faults() {
-    let spaces = Spaces::make();
+    let spaces = Namespaces::make();
     if spaces.is_none() {
         println!("no network namespaces: only root may make them; nodes run on loopback");
     }
@@ -173,7 +173,7 @@ fn many_faults() {
         number("MILENA_FAULTS_SEED", 1),
         number("MILENA_FAULTS", 50),
         number("MILENA_FAULTS_RECORDS", 100_000),
-        spaces.map_or(Network::Loopback, Network::Spaces),
+        spaces.map_or(Network::Loopback, Network::Namespaces),
     );
 }
 
@@ -229,7 +229,7 @@ pub fn run(
     let mut prng = Prng::new(plan.seed);
     thread::scope(|scope| {
         let world = &world;
-        let _end = EndAll(world);
+        let _end = StopOnDrop(world);
         let mut writing = Vec::new();
         for process in 0..2 {
             let prng = prng.fork();

@@ -6,7 +6,7 @@ use super::{PARTITIONS, TOPIC};
 use crate::cluster::until;
 use crate::node::{NodeDir, Node};
 use crate::replication::cluster::{Client, Cluster};
-use crate::replication::network::{Network, Spaces};
+use crate::replication::network::{Network, Namespaces};
 
 /// Lets a killed node rejoin quickly, and keeps internal topics small.
 const KEYS: &[(&str, &str)] = &[
@@ -54,10 +54,10 @@ impl Nodes {
     }
 
     /// The network namespaces, if the nodes use them.
-    pub fn spaces(&self) -> Option<&Spaces> {
+    pub fn spaces(&self) -> Option<&Namespaces> {
         match self {
             Nodes::Three(Cluster {
-                network: Network::Spaces(spaces),
+                network: Network::Namespaces(spaces),
                 ..
             }) => Some(spaces),
             _ => None,

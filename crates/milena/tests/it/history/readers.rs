@@ -11,14 +11,14 @@ use milena_protocol::{FetchRequest, ListOffsetsRequest, Records};
 use milena_records::batches;
 use milena_testkit::history::{Outcome, Step};
 
-use super::line::{Line, To};
-use super::{IN_TIME, PARTITIONS, TOPIC, World};
+use super::line::{Connections, Destination};
+use super::{WAIT_TIMEOUT, PARTITIONS, TOPIC, World};
 use crate::transactional::READ_COMMITTED;
 
 /// Polls all partitions until writing has ended and it has read everything. It occasionally rewinds.
 pub fn reader(world: &World, process: u32, mut prng: Prng) {
     let all: Vec<u32> = (0..PARTITIONS as u32).collect();
-    let mut line = Line::new(world);
+    let mut line = Connections::new(world);
     let mut positions = Positions::default();
     let mut deadline = None;
     loop {
@@ -36,7 +36,7 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
             if (0..).zip(&end_offsets).all(|(at, end)| positions.at(at) >= *end) {
                 return;
             }
-            let deadline = *deadline.get_or_insert_with(|| Instant::now() + IN_TIME);
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + WAIT_TIMEOUT);
             assert!(Instant::now() < deadline, "{positions:?} of {end_offsets:?}");
         }
         if world.is_over() {
@@ -47,7 +47,7 @@ pub fn reader(world: &World, process: u32, mut prng: Prng) {
 
 /// Returns the end offsets of all partitions once every transaction has completed.
 pub fn stable_end_offsets(world: &World) -> Vec<i64> {
-    let mut line = Line::new(world);
+    let mut line = Connections::new(world);
     let mut end = |partition: u32, isolation_level| {
         let request = ListOffsetsRequest {
             replica_id: -1,
@@ -62,12 +62,12 @@ pub fn stable_end_offsets(world: &World) -> Vec<i64> {
             }],
             ..Default::default()
         };
-        line.insist(&To::Leader(partition), &request, 8, |response| {
+        line.insist(&Destination::Leader(partition), &request, 8, |response| {
             let found = &response.topics[0].partitions[0];
             (found.error_code == 0).then_some(found.offset)
         })
     };
-    let deadline = Instant::now() + IN_TIME;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let stable = |partition| loop {
         let (all, stable) = (end(partition, 0), end(partition, READ_COMMITTED));
         if all == stable {
@@ -94,9 +94,9 @@ impl Positions {
     }
 
     /// Fetches each partition once, skipping those whose response was lost.
-    pub fn poll(&mut self, line: &mut Line<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
+    pub fn poll(&mut self, line: &mut Connections<'_>, world: &World, partitions: &[u32]) -> Vec<Step> {
         let polled = partitions.iter().filter_map(|partition| {
-            let to = To::Leader(*partition);
+            let to = Destination::Leader(*partition);
             let response = line.call(&to, &self.fetch(world, *partition), 17)?;
             let data = response.responses.first()?.partitions.first()?;
             let step = self.take(data);

@@ -12,7 +12,7 @@ use milena_protocol::{
 use milena_records::{BatchBuilder, Codec, NewRecord};
 use milena_testkit::history::{Outcome, Step};
 
-use super::line::{Line, To, is_temporary};
+use super::line::{Connections, Destination, is_temporary};
 use super::readers::Positions;
 use super::{PARTITIONS, TOPIC, World};
 use crate::transactional::now_ms;
@@ -72,7 +72,7 @@ pub fn transactional(world: &World, process: u32, mut prng: Prng) {
 }
 
 struct Producer<'a> {
-    line: Line<'a>,
+    line: Connections<'a>,
     versions: (i16, i16),
     transactional_id: Option<String>,
     id: i64,
@@ -85,7 +85,7 @@ struct Producer<'a> {
 impl<'a> Producer<'a> {
     fn new(world: &'a World, transactional_id: Option<String>) -> Producer<'a> {
         Producer {
-            line: Line::new(world),
+            line: Connections::new(world),
             versions: world.versions,
             transactional_id,
             id: -1,
@@ -100,10 +100,10 @@ impl<'a> Producer<'a> {
     }
 
     /// The destination for InitProducerId and transaction requests.
-    fn coordinator(&self) -> To {
+    fn coordinator(&self) -> Destination {
         match &self.transactional_id {
-            Some(name) => To::Coordinator(name.clone()),
-            None => To::Any,
+            Some(name) => Destination::Coordinator(name.clone()),
+            None => Destination::Any,
         }
     }
 
@@ -129,7 +129,7 @@ impl<'a> Producer<'a> {
     fn send(&mut self, partition: u32, values: &[u64]) -> (i16, i64) {
         let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
         let request = self.produce(partition, self.batch(sequence, values));
-        let (to, version) = (To::Leader(partition), self.versions.0);
+        let (to, version) = (Destination::Leader(partition), self.versions.0);
         let (code, base) = self.line.insist(&to, &request, version, |response| {
             let partition = &response.responses[0].partition_responses[0];
             let code = partition.error_code;
@@ -257,7 +257,7 @@ impl<'a> Producer<'a> {
         self.init();
         if prng.chance(1, 2) {
             let began = world.now();
-            let (to, version) = (To::Leader(partition), self.versions.0);
+            let (to, version) = (Destination::Leader(partition), self.versions.0);
             self.line.insist(&to, &late, version, |response| {
                 let code = response.responses[0].partition_responses[0].error_code;
                 assert_ne!(code, 0, "a fenced producer appends");

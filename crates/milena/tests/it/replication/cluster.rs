@@ -68,7 +68,7 @@ impl Cluster {
         let ports = milena_testkit::free_ports::<3>();
         let voters = match &network {
             Network::Loopback => static_voters(&ports),
-            Network::Spaces(spaces) => spaces.voters(),
+            Network::Namespaces(spaces) => spaces.voters(),
         };
         let node_dirs = (1..=3).map(|id| {
             let node_dir = node_dir(id, "broker,controller", &ports)
@@ -79,7 +79,7 @@ impl Cluster {
                 .with("replica.lag.time.max.ms", "5000");
             let node_dir = match &network {
                 Network::Loopback => node_dir,
-                Network::Spaces(spaces) => spaces.place(node_dir, id),
+                Network::Namespaces(spaces) => spaces.place(node_dir, id),
             };
             let node_dir = more(node_dir);
             format(&node_dir);

@@ -11,11 +11,11 @@ const CONTROLLER_PORT: u16 = 9093;
 
 pub enum Network {
     Loopback,
-    Spaces(Spaces),
+    Namespaces(Namespaces),
 }
 
 /// Three namespaces on one bridge, with node N at 10.x.y.N. They are removed on drop.
-pub struct Spaces {
+pub struct Namespaces {
     name: String,
     prefix: String,
 }
@@ -29,13 +29,13 @@ fn done(words: &str) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-impl Spaces {
+impl Namespaces {
     /// Returns `None` if the user may not create namespaces.
-    pub fn make() -> Option<Spaces> {
-        static MADE: AtomicU32 = AtomicU32::new(0);
+    pub fn make() -> Option<Namespaces> {
+        static CREATED: AtomicU32 = AtomicU32::new(0);
         let pid = std::process::id();
-        let at = MADE.fetch_add(1, Ordering::Relaxed);
-        let spaces = Spaces {
+        let at = CREATED.fetch_add(1, Ordering::Relaxed);
+        let spaces = Namespaces {
             name: format!("mi{}x{at}", pid % 1_000_000),
             prefix: format!("10.{}.{}", 64 + pid % 128, (pid / 128 + at) % 256),
         };
@@ -113,7 +113,7 @@ impl Spaces {
     }
 }
 
-impl Drop for Spaces {
+impl Drop for Namespaces {
     fn drop(&mut self) {
         for id in 1..=3 {
             done(&format!("ip netns del {}", self.space(id)));

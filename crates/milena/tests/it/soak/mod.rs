@@ -17,12 +17,12 @@ use crate::history::faults::Faults;
 use crate::history::nodes::Nodes;
 use crate::history::{self, Plan, World, number};
 use crate::replication::cluster::Client;
-use crate::transactional::{NEW, eventually};
+use crate::transactional::{TV2, eventually};
 use left::Sample;
-use visits::{FEED, VISITS, Visit};
+use visits::{FEED, WORKLOADS, Workload};
 
 /// Makes all state expire and segments roll within minutes.
-const SOON: &[(&str, &str)] = &[
+const SHORT_EXPIRY_KEYS: &[(&str, &str)] = &[
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.consumer.min.session.timeout.ms", "6000"),
     ("group.consumer.session.timeout.ms", "8000"),
@@ -66,14 +66,14 @@ const FAULT_EVERY: Duration = Duration::from_secs(60);
 fn what_comes_and_goes_leaves_nothing_behind() {
     let count = number("MILENA_SOAK_NODES", 1);
     let span = Duration::from_secs(60 * number("MILENA_SOAK_MINUTES", 4));
-    let mut nodes = Nodes::start(count, SOON);
+    let mut nodes = Nodes::start(count, SHORT_EXPIRY_KEYS);
     let client = nodes.client();
     nodes.create_topic(&client);
     visits::prepare(&client, count);
     table::create(&client, count);
     let plan = Plan {
         seed: number("MILENA_SOAK_SEED", 1),
-        versions: NEW,
+        versions: TV2,
         pause: Duration::from_millis(20),
     };
     let (mut early, mut kept) = (BTreeMap::new(), table::Table::default());
@@ -114,7 +114,7 @@ fn load(
     thread::scope(|scope| {
         let over = &over;
         scope.spawn(move || kept.write(client, over));
-        let visiting = VISITS
+        let visiting = WORKLOADS
             .iter()
             .map(|visit| scope.spawn(move || come_and_go(client, visit, over)));
         let visiting: Vec<_> = visiting.collect();
@@ -132,7 +132,7 @@ fn load(
         let early = Sample::of_all(nodes);
         half(nodes);
         over.store(true, Ordering::Relaxed);
-        for (visit, count) in VISITS.iter().zip(visiting) {
+        for (visit, count) in WORKLOADS.iter().zip(visiting) {
             let (done, in_vain) = count.join().expect("they come and go");
             println!("soak: {done} times, and {in_vain} in vain: {}", visit.what);
             assert!(done > 3, "{}: {done} times", visit.what);
@@ -143,7 +143,7 @@ fn load(
 }
 
 /// Repeats a visit, and returns how often it completed and how often a node was unavailable.
-fn come_and_go(client: &Client, visit: &Visit, over: &AtomicBool) -> (u64, u64) {
+fn come_and_go(client: &Client, visit: &Workload, over: &AtomicBool) -> (u64, u64) {
     let (mut done, mut in_vain) = (0, 0);
     while !over.load(Ordering::Relaxed) {
         match (visit.come)(client, done + in_vain) {

@@ -27,26 +27,26 @@ use crate::wire::{Wire, produce};
 
 /// A topic with a retention of a few seconds.
 pub const FEED: &str = "feed";
-const FOR_SECONDS: [(&str, &str); 2] = [("retention.ms", "20000"), ("segment.ms", "5000")];
+const SHORT_RETENTION: [(&str, &str); 2] = [("retention.ms", "20000"), ("segment.ms", "5000")];
 const SESSION_MS: i32 = 10_000;
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-pub struct Visit {
+pub struct Workload {
     pub what: &'static str,
     pub pause: Duration,
     pub come: fn(&Client, u64) -> Option<()>,
 }
 
-const fn visit(what: &'static str, pause_ms: u64, come: fn(&Client, u64) -> Option<()>) -> Visit {
-    Visit {
+const fn visit(what: &'static str, pause_ms: u64, come: fn(&Client, u64) -> Option<()>) -> Workload {
+    Workload {
         what,
         pause: Duration::from_millis(pause_ms),
         come,
     }
 }
 
-pub const VISITS: &[Visit] = &[
+pub const WORKLOADS: &[Workload] = &[
     visit("ten records that live for seconds", 50, feed),
     visit("a topic that is made, written to and deleted", 500, topic),
     visit("a recreated topic", 500, same_topic),
@@ -61,7 +61,7 @@ pub const VISITS: &[Visit] = &[
 ];
 
 pub fn prepare(client: &Client, replicas: u64) {
-    create(client, FEED, replicas, &FOR_SECONDS).expect("the feed is made");
+    create(client, FEED, replicas, &SHORT_RETENTION).expect("the feed is made");
     for kind in [GROUP, TRANSACTION] {
         until("a coordinator", || coordinator(client, kind, "first"));
     }
@@ -159,7 +159,7 @@ fn same_topic(client: &Client, number: u64) -> Option<()> {
 }
 
 fn live(client: &Client, name: &str) -> Option<()> {
-    let lived = create(client, name, replicas(client), &FOR_SECONDS).and_then(|()| {
+    let lived = create(client, name, replicas(client), &SHORT_RETENTION).and_then(|()| {
         let first = write(client, name)?;
         assert_eq!(first, 0, "the new topic {name} does not begin at 0");
         Some(())

@@ -68,7 +68,7 @@ struct Change {
 
 #[derive(Clone, Copy)]
 enum Case {
-    Kept,
+    Unchanged,
     Lower,
     Upper,
 }
@@ -111,7 +111,7 @@ impl ShortNames {
                 });
             }
             return Ok(match rule.case {
-                Case::Kept => short,
+                Case::Unchanged => short,
                 Case::Lower => short.to_lowercase(),
                 Case::Upper => short.to_uppercase(),
             });
@@ -164,7 +164,7 @@ impl Rule {
         let case = match part(8) {
             Some("L") => Case::Lower,
             Some("U") => Case::Upper,
-            _ => Case::Kept,
+            _ => Case::Unchanged,
         };
         let text = text.to_owned();
         Ok(Rule { kind, case, text })

@@ -9,11 +9,11 @@ use std::time::Duration;
 use milena_base::Instant;
 
 /// Kerberos accepts an authenticator that is up to five minutes old, or five minutes in the future.
-const TAKEN: Duration = Duration::from_secs(10 * 60);
+const ACCEPT_WINDOW: Duration = Duration::from_secs(10 * 60);
 /// An authenticator is identified by its last bytes, which depend on all others.
-const MARK_BYTES: usize = 16;
+const FINGERPRINT_BYTES: usize = 16;
 
-type Mark = [u8; MARK_BYTES];
+type Fingerprint = [u8; FINGERPRINT_BYTES];
 
 /// The authenticators of the last minutes.
 #[derive(Default)]
@@ -22,8 +22,8 @@ pub struct Replays(Mutex<Seen>);
 #[derive(Default)]
 struct Seen {
     /// The authenticators since `turned`, and those of the period before.
-    recent: BTreeSet<Mark>,
-    older: BTreeSet<Mark>,
+    recent: BTreeSet<Fingerprint>,
+    older: BTreeSet<Fingerprint>,
     turned: Instant,
 }
 
@@ -34,8 +34,8 @@ impl Replays {
             return false;
         };
         let mut seen = self.0.lock().expect("no panic while held");
-        if now.since(seen.turned) >= TAKEN {
-            let is_long_ago = now.since(seen.turned) >= 2 * TAKEN;
+        if now.since(seen.turned) >= ACCEPT_WINDOW {
+            let is_long_ago = now.since(seen.turned) >= 2 * ACCEPT_WINDOW;
             let recent = take(&mut seen.recent);
             seen.older = if is_long_ago { BTreeSet::new() } else { recent };
             seen.turned = now;

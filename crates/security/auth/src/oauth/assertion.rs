@@ -21,7 +21,7 @@ const ALGORITHM: &str = "sasl.oauthbearer.assertion.algorithm";
 
 pub enum Assertion {
     File(PathBuf),
-    Made(Box<AssertionSettings>),
+    Signed(Box<AssertionSettings>),
 }
 
 /// The settings for creating an assertion.
@@ -77,7 +77,7 @@ impl Assertion {
                 claims.insert(claim.into(), value.into());
             }
         }
-        Ok(Assertion::Made(Box::new(AssertionSettings {
+        Ok(Assertion::Signed(Box::new(AssertionSettings {
             algorithm,
             key: file(KEY)?
                 .ok_or_else(|| SaslConfigError::missing(KEY, "this key signs the assertion"))?,
@@ -96,7 +96,7 @@ impl Assertion {
     pub fn token(&self, now: Now, read: Read<'_>) -> Result<String, OAuthError> {
         match self {
             Assertion::File(path) => Ok(read_text(path, read)?.trim().to_owned()),
-            Assertion::Made(settings) => settings.token(now, read),
+            Assertion::Signed(settings) => settings.token(now, read),
         }
     }
 }

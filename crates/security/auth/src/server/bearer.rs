@@ -7,8 +7,8 @@ use bytes::Bytes;
 use milena_base::Timestamp;
 use serde_json::Value;
 
-use super::exchange::{Exchange, Failure, Known, Proven, Step};
-use super::tokens::{Refused, Validator};
+use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step};
+use super::tokens::{TokenRejection, Validator};
 use crate::{Principal, bearer};
 
 pub struct BearerExchange {
@@ -18,7 +18,7 @@ pub struct BearerExchange {
 }
 
 impl Exchange for BearerExchange {
-    fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure> {
+    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
         if let Some((error_json, reason)) = self.refused.take() {
             return Err(Failure {
                 client_message: (message == [bearer::END]).then_some(error_json),
@@ -29,7 +29,7 @@ impl Exchange for BearerExchange {
         let message = bearer::Message::parse(message).ok_or_else(unreadable)?;
         let token = match self.validator.check(message.token, known.now) {
             Ok(token) => token,
-            Err(Refused { scope, reason }) => {
+            Err(TokenRejection { scope, reason }) => {
                 let error_json = match scope {
                     Some(scope) => format!(
                         r#"{{"status":"insufficient_scope", "scope":{}}}"#,
@@ -38,7 +38,7 @@ impl Exchange for BearerExchange {
                     None => r#"{"status":"invalid_token"}"#.into(),
                 };
                 self.refused = Some((error_json.clone(), reason.clone()));
-                return Ok(Step::Refusing(error_json.into(), reason));
+                return Ok(Step::Rejecting(error_json.into(), reason));
             }
         };
         let (authorization_id, name) = (message.authorization_id, &token.subject);
@@ -48,7 +48,7 @@ impl Exchange for BearerExchange {
                  token's principal name ({name})"
             )));
         }
-        let proven = Proven {
+        let proven = Authenticated {
             principal: Principal::user(name),
             until: Some(Timestamp(token.until_ms)),
         };

@@ -8,7 +8,7 @@ use super::ServerLogins;
 use crate::Principal;
 
 /// The inputs of a mechanism's decision.
-pub struct Known<'a> {
+pub struct ExchangeContext<'a> {
     pub logins: &'a ServerLogins,
     /// SCRAM users and delegation tokens.
     pub security: &'a Security,
@@ -18,20 +18,20 @@ pub struct Known<'a> {
 /// The server's side of a SASL mechanism.
 pub trait Exchange: Send {
     /// Processes the client's next message.
-    fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure>;
+    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure>;
 }
 
 /// The result of processing a message.
 pub enum Step {
     Send(Bytes),
     /// Sends a message, after which the login will fail for this reason. The client may disconnect before that.
-    Refusing(Bytes, String),
+    Rejecting(Bytes, String),
     /// The client is authenticated. These bytes are the last message.
-    Done(Bytes, Proven),
+    Done(Bytes, Authenticated),
 }
 
 /// The identity that a client has proven.
-pub struct Proven {
+pub struct Authenticated {
     pub principal: Principal,
     /// When the credential expires.
     pub until: Option<Timestamp>,

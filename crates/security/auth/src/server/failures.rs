@@ -6,7 +6,7 @@ use milena_base::{Digest, Instant, LogLimit, WhenFull};
 use tracing::warn;
 
 /// Peers are hashed into this many buckets, each with its own limit. This bounds memory and still counts every failure.
-const PLACES: usize = 256;
+const BUCKETS: usize = 256;
 
 /// Longer text from the wire is truncated in the log.
 const CHARACTERS_MAX: usize = 400;
@@ -15,7 +15,7 @@ pub struct Failures(LogLimit<usize>);
 
 impl Default for Failures {
     fn default() -> Failures {
-        Failures(LogLimit::new(PLACES, WhenFull::Skip))
+        Failures(LogLimit::new(BUCKETS, WhenFull::Skip))
     }
 }
 
@@ -44,7 +44,7 @@ impl Failures {
             IpAddr::V4(address) => digest.bytes(&address.octets()),
             IpAddr::V6(address) => digest.bytes(&address.octets()),
         }
-        let place = digest.value() as usize % PLACES;
+        let place = digest.value() as usize % BUCKETS;
         let count = self.0.count(place, now)?;
         Some(count - 1)
     }

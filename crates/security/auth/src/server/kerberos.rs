@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::exchange::{Exchange, Failure, Known, Proven, Step};
+use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step};
 use crate::Principal;
 use crate::kerberos::{
     Context, Identity, Kerberos, KerberosError, LAYERS, Replays, ShortNames, has_no_layer,
@@ -24,7 +24,7 @@ pub struct KerberosExchange {
 }
 
 enum State {
-    Begun,
+    Started,
     /// The server's proof has been sent to the client.
     Tickets(Box<dyn Context>),
     Offered(Box<dyn Context>),
@@ -34,13 +34,13 @@ impl KerberosExchange {
     pub fn new(tickets: Arc<Tickets>) -> KerberosExchange {
         KerberosExchange {
             tickets,
-            state: State::Begun,
+            state: State::Started,
         }
     }
 
     /// Verifies the client's ticket. With mutual authentication, the client receives the server's proof and responds
     /// with an empty message.
-    fn take_ticket(&mut self, token: &[u8], known: &Known<'_>) -> Result<Step, Failure> {
+    fn take_ticket(&mut self, token: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let Tickets {
             kerberos,
             own,
@@ -78,7 +78,7 @@ impl KerberosExchange {
         }
         let principal = context.peer().map_err(failure)?;
         let name = self.tickets.names.of(&principal).map_err(failure)?;
-        let proven = Proven {
+        let proven = Authenticated {
             principal: Principal::user(&name),
             until: None,
         };
@@ -87,9 +87,9 @@ impl KerberosExchange {
 }
 
 impl Exchange for KerberosExchange {
-    fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure> {
-        match std::mem::replace(&mut self.state, State::Begun) {
-            State::Begun => self.take_ticket(message, known),
+    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
+        match std::mem::replace(&mut self.state, State::Started) {
+            State::Started => self.take_ticket(message, known),
             State::Tickets(context) => self.offer(context),
             State::Offered(context) => self.let_in(context, message),
         }

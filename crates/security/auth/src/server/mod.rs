@@ -25,7 +25,7 @@ use crate::oauth::Refresher;
 use crate::oauth::settings::{Keys, list};
 use crate::{GSSAPI, OAUTHBEARER, PLAIN, SaslConfigError};
 use bearer::BearerExchange;
-pub(crate) use exchange::{Exchange, Failure, Known, Proven, Step};
+pub(crate) use exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step};
 use failures::Failures;
 use kerberos::{KerberosExchange, Tickets};
 use plain::{PlainExchange, Users};

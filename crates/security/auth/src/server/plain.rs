@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::exchange::{Exchange, Failure, Known, Proven, Step, check_authorization_id};
+use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step, check_authorization_id};
 use super::passwords::Fit;
 use crate::jaas::Entry;
 use crate::{Principal, Secret};
@@ -34,7 +34,7 @@ impl Users {
 pub struct PlainExchange(pub std::sync::Arc<Users>);
 
 impl Exchange for PlainExchange {
-    fn step(&mut self, message: &[u8], _: &Known<'_>) -> Result<Step, Failure> {
+    fn step(&mut self, message: &[u8], _: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let text = str::from_utf8(message)
             .map_err(|_| Failure::quiet("the message is not valid UTF-8"))?;
         let parts: Vec<&str> = text.split('\0').collect();
@@ -62,7 +62,7 @@ impl Exchange for PlainExchange {
         let principal = Principal::user(name);
         Ok(Step::Done(
             Bytes::new(),
-            Proven {
+            Authenticated {
                 principal,
                 until: None,
             },

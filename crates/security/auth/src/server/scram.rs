@@ -3,7 +3,7 @@
 use milena_base::{ScramMechanism, Timestamp};
 use milena_protocol::Str;
 
-use super::exchange::{Exchange, Failure, Known, Proven, Step, check_authorization_id};
+use super::exchange::{Exchange, Failure, ExchangeContext, Authenticated, Step, check_authorization_id};
 use crate::Principal;
 use crate::scram::{self, TOKEN_AUTH};
 use crate::secret::same;
@@ -75,7 +75,7 @@ impl ScramExchange {
         }
     }
 
-    fn challenge(&self, message: &str, known: &Known<'_>) -> Result<First, Failure> {
+    fn challenge(&self, message: &str, known: &ExchangeContext<'_>) -> Result<First, Failure> {
         let first = ClientFirst::parse(message);
         let first =
             first.ok_or_else(|| Failure::quiet("the client's first message is malformed"))?;
@@ -95,7 +95,7 @@ impl ScramExchange {
         })
     }
 
-    fn of_user(&self, name: &str, known: &Known<'_>) -> Result<Credential, Failure> {
+    fn of_user(&self, name: &str, known: &ExchangeContext<'_>) -> Result<Credential, Failure> {
         let key = (self.mechanism.id(), Str::copy(name));
         let missing = || Failure::quiet(format!("there is no user {name:?} for this mechanism"));
         let record = known.security.scram.get(&key).ok_or_else(missing)?;
@@ -111,7 +111,7 @@ impl ScramExchange {
 
     /// A token's password is derived from its id and the secret that all nodes share. An expired token is rejected even
     /// if it has not been removed yet.
-    fn of_token(&self, id: &str, known: &Known<'_>) -> Result<Credential, Failure> {
+    fn of_token(&self, id: &str, known: &ExchangeContext<'_>) -> Result<Credential, Failure> {
         let missing = || Failure::quiet(format!("there is no delegation token {id:?}"));
         let secret = known.logins.token_secret.as_ref().ok_or_else(missing)?;
         let token = known.security.tokens.get(id).ok_or_else(missing)?;
@@ -161,7 +161,7 @@ impl ScramExchange {
             )));
         }
         let signature = scram::encode(&sign(&credential.server_key));
-        let proven = Proven {
+        let proven = Authenticated {
             principal: credential.principal,
             until: credential.until,
         };
@@ -170,7 +170,7 @@ impl ScramExchange {
 }
 
 impl Exchange for ScramExchange {
-    fn step(&mut self, message: &[u8], known: &Known<'_>) -> Result<Step, Failure> {
+    fn step(&mut self, message: &[u8], known: &ExchangeContext<'_>) -> Result<Step, Failure> {
         let ascii = message.is_ascii().then(|| str::from_utf8(message).ok());
         let message = ascii
             .flatten()

@@ -8,7 +8,7 @@ use milena_config::NodeConfig;
 use serde_json::{Map, Value};
 
 use super::at_mechanism;
-use super::tokens::{Refused, Token, Validator};
+use super::tokens::{TokenRejection, Token, Validator};
 use crate::jaas::Entry;
 use crate::oauth::jwt::{self, Jwt};
 use crate::oauth::settings::{Keys, flag, list, millis, number, text};
@@ -112,43 +112,43 @@ impl Signed {
         })
     }
 
-    fn check_claims(&self, claims: &Map<String, Value>, now: Now) -> Result<Token, Refused> {
+    fn check_claims(&self, claims: &Map<String, Value>, now: Now) -> Result<Token, TokenRejection> {
         let now_seconds = now.wall.0.div_euclid(1000);
         let needed = |name| {
             let time = jwt::seconds(claims, name).filter(|seconds| *seconds >= 0);
             time.ok_or_else(|| {
-                Refused::new(format!("the token's {name} claim is not a valid time"))
+                TokenRejection::new(format!("the token's {name} claim is not a valid time"))
             })
         };
         let (until, issued) = (needed("exp")?, needed("iat")?);
         if now_seconds.saturating_sub(self.skew_seconds) >= until {
-            return Err(Refused::new("the token has expired"));
+            return Err(TokenRejection::new("the token has expired"));
         }
         if until < issued {
-            return Err(Refused::new(
+            return Err(TokenRejection::new(
                 "the token's exp claim is before its iat claim",
             ));
         }
         if claims.contains_key("nbf") {
             let begins = needed("nbf")?;
             if now_seconds.saturating_add(self.skew_seconds) < begins || until < begins {
-                return Err(Refused::new("the token is not valid yet (nbf claim)"));
+                return Err(TokenRejection::new("the token is not valid yet (nbf claim)"));
             }
         }
         let issuer = claims.get("iss").and_then(Value::as_str);
         if self.issuer.is_some() && issuer != self.issuer.as_deref() {
             let issuer = issuer.unwrap_or_default().escape_debug();
-            return Err(Refused::new(format!(
+            return Err(TokenRejection::new(format!(
                 "the token's issuer \"{issuer}\" does not match {ISSUER}"
             )));
         }
         if !self.audiences.is_empty() && !self.is_for_us(claims.get("aud")) {
-            return Err(Refused::new(format!(
+            return Err(TokenRejection::new(format!(
                 "the token's aud claim does not match {AUDIENCE}"
             )));
         }
         check_scopes(claims.get(&self.scope)).ok_or_else(|| {
-            Refused::new(format!(
+            TokenRejection::new(format!(
                 "the token's {} claim has an empty or duplicate scope",
                 self.scope
             ))
@@ -158,7 +158,7 @@ impl Signed {
         Ok(Token {
             subject: subject
                 .ok_or_else(|| {
-                    Refused::new(format!(
+                    TokenRejection::new(format!(
                         "the token's {} claim is missing or empty",
                         self.subject
                     ))
@@ -198,14 +198,14 @@ fn check_scopes(claim: Option<&Value>) -> Option<()> {
 }
 
 impl Validator for Signed {
-    fn check(&self, token: &str, now: Now) -> Result<Token, Refused> {
+    fn check(&self, token: &str, now: Now) -> Result<Token, TokenRejection> {
         let token = Jwt::parse(token.trim());
-        let token = token.ok_or_else(|| Refused::new("the token is not a JSON Web Token"))?;
+        let token = token.ok_or_else(|| TokenRejection::new("the token is not a JSON Web Token"))?;
         if token.header.contains_key("crit") {
-            return Err(Refused::new("the token has an unsupported critical header"));
+            return Err(TokenRejection::new("the token has an unsupported critical header"));
         }
         let verified = self.keys.verify(&token, now.mono);
-        verified.map_err(|error| Refused::new(error.to_string()))?;
+        verified.map_err(|error| TokenRejection::new(error.to_string()))?;
         let names = [
             "exp",
             "iat",
@@ -216,7 +216,7 @@ impl Validator for Signed {
             &self.scope,
         ];
         let claims = token.claims(&names);
-        let claims = claims.ok_or_else(|| Refused::new("the token's claims are malformed"))?;
+        let claims = claims.ok_or_else(|| TokenRejection::new("the token's claims are malformed"))?;
         self.check_claims(&claims, now)
     }
 

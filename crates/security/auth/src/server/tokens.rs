@@ -19,15 +19,15 @@ pub struct Token {
 
 /// Why a token is rejected.
 #[derive(Debug, PartialEq)]
-pub struct Refused {
+pub struct TokenRejection {
     /// The required scope that the token lacks.
     pub scope: Option<String>,
     pub reason: String,
 }
 
-impl Refused {
-    pub fn new(reason: impl Into<String>) -> Refused {
-        Refused {
+impl TokenRejection {
+    pub fn new(reason: impl Into<String>) -> TokenRejection {
+        TokenRejection {
             scope: None,
             reason: reason.into(),
         }
@@ -35,7 +35,7 @@ impl Refused {
 }
 
 pub trait Validator: Send + Sync {
-    fn check(&self, token: &str, now: Now) -> Result<Token, Refused>;
+    fn check(&self, token: &str, now: Now) -> Result<Token, TokenRejection>;
 
     /// The refresher that fetches the keys for validating tokens.
     fn refresher(&self) -> Option<Arc<dyn Refresher>> {
@@ -54,30 +54,30 @@ pub struct ClaimRules {
 }
 
 impl ClaimRules {
-    pub fn check(&self, claims: &Map<String, Value>, now: Now) -> Result<Token, Refused> {
+    pub fn check(&self, claims: &Map<String, Value>, now: Now) -> Result<Token, TokenRejection> {
         let name = &self.subject;
         let subject = claims.get(name).and_then(Value::as_str);
         let subject = subject.filter(|subject| !subject.trim().is_empty());
         let subject = subject
-            .ok_or_else(|| Refused::new(format!("the token's {name} claim is missing or empty")))?;
+            .ok_or_else(|| TokenRejection::new(format!("the token's {name} claim is missing or empty")))?;
         let until_ms =
-            time(claims, "exp")?.ok_or_else(|| Refused::new("the token has no exp claim"))?;
+            time(claims, "exp")?.ok_or_else(|| TokenRejection::new("the token has no exp claim"))?;
         if until_ms <= now.wall.0.saturating_sub(self.skew_ms) {
-            return Err(Refused::new("the token has expired"));
+            return Err(TokenRejection::new("the token has expired"));
         }
         let issued_ms = time(claims, "iat")?;
         if issued_ms.is_none() && self.needs_issued_at {
-            return Err(Refused::new("the token has no iat claim"));
+            return Err(TokenRejection::new("the token has no iat claim"));
         }
         for (claim, start_ms) in [("iat", issued_ms), ("nbf", time(claims, "nbf")?)] {
             let Some(start_ms) = start_ms else { continue };
             if start_ms > now.wall.0.saturating_add(self.skew_ms) {
-                return Err(Refused::new(format!(
+                return Err(TokenRejection::new(format!(
                     "the token's {claim} claim is in the future"
                 )));
             }
             if start_ms >= until_ms {
-                return Err(Refused::new(format!(
+                return Err(TokenRejection::new(format!(
                     "the token's {claim} claim is not before its exp claim"
                 )));
             }
@@ -88,7 +88,7 @@ impl ClaimRules {
             .iter()
             .find(|scope| !scopes.contains(&scope.as_str()))
         {
-            Some(scope) => Err(Refused {
+            Some(scope) => Err(TokenRejection {
                 scope: Some(scope.clone()),
                 reason: format!("the token lacks the scope {scope:?}"),
             }),
@@ -101,13 +101,13 @@ impl ClaimRules {
 }
 
 /// Converts a claim in seconds since 1970 to milliseconds.
-fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, Refused> {
+fn time(claims: &Map<String, Value>, name: &str) -> Result<Option<i64>, TokenRejection> {
     let Some(value) = claims.get(name) else {
         return Ok(None);
     };
     let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0);
     let seconds = seconds
-        .ok_or_else(|| Refused::new(format!("the token's {name} claim is not a valid time")))?;
+        .ok_or_else(|| TokenRejection::new(format!("the token's {name} claim is not a valid time")))?;
     Ok(Some((seconds * 1000.0) as i64))
 }
 
@@ -144,16 +144,16 @@ impl Unsecured {
 }
 
 impl Validator for Unsecured {
-    fn check(&self, token: &str, now: Now) -> Result<Token, Refused> {
+    fn check(&self, token: &str, now: Now) -> Result<Token, TokenRejection> {
         let parts: Vec<&str> = token.split('.').collect();
         let [header, claims, ""] = parts[..] else {
-            return Err(Refused::new(
+            return Err(TokenRejection::new(
                 "the token is not an unsecured JWT, and this listener has no signing keys",
             ));
         };
         let algorithm = object(header, &["alg"])?.remove("alg");
         if algorithm.as_ref().and_then(Value::as_str) != Some("none") {
-            return Err(Refused::new("the token's algorithm is not none"));
+            return Err(TokenRejection::new("the token's algorithm is not none"));
         }
         let rules = &self.0;
         let names = ["exp", "iat", "nbf", &rules.subject, &rules.scope];
@@ -161,6 +161,6 @@ impl Validator for Unsecured {
     }
 }
 
-fn object(part: &str, names: &[&str]) -> Result<Map<String, Value>, Refused> {
-    jwt::object(part, names).ok_or_else(|| Refused::new("the token is not a JSON Web Token"))
+fn object(part: &str, names: &[&str]) -> Result<Map<String, Value>, TokenRejection> {
+    jwt::object(part, names).ok_or_else(|| TokenRejection::new("the token is not a JSON Web Token"))
 }

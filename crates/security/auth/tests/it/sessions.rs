@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use milena_auth::AuthResult;
 use milena_base::Timestamp;
-use milena_connection::Expects;
+use milena_connection::ExpectedFrame;
 use milena_protocol::ApiKey;
 use milena_testkit::check_each;
 
@@ -98,7 +98,7 @@ fn keys_limit_a_login_and_its_session() {
          sasl.server.max.receive.size=900\n\
          connection.failed.authentication.delay.ms=250\n",
     );
-    assert_eq!(host.session.expects(), Expects::Login { bytes_max: 900 });
+    assert_eq!(host.session.expects(), ExpectedFrame::Login { bytes_max: 900 });
     assert_eq!(host.session.delay(), Duration::from_millis(250));
     let bob = "PlainLoginModule required username=bob password=bob-pw;";
     assert_eq!(host.log_in("PLAIN", bob).unwrap(), "User:bob, 7000 ms");

@@ -9,12 +9,12 @@ use milena_protocol::add_partitions_to_txn_response::{
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 
 use super::to_coordinator;
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
 use crate::view::View;
 use crate::view::topics::is_internal;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: true,
 };
 

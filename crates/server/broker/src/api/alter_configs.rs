@@ -4,13 +4,13 @@ use milena_protocol::alter_configs_request::AlterConfigsResource;
 use milena_protocol::alter_configs_response::AlterConfigsResourceResponse;
 use milena_protocol::{AlterConfigsRequest, Str};
 
-use super::altering::{Alteration, Decided, alter, check_replaced, common_parts};
-use super::{Api, Broker, Caller, On, Outbox, Reply, own_keys};
+use super::altering::{AlterConfigsApi, LocalResult, alter, check_replaced, common_parts};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, own_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 
@@ -24,7 +24,7 @@ pub(super) fn handle(
     alter(broker, caller, request, last, out)
 }
 
-impl Alteration for AlterConfigsRequest {
+impl AlterConfigsApi for AlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
 
     fn decide(
@@ -32,7 +32,7 @@ impl Alteration for AlterConfigsRequest {
         resource: &AlterConfigsResource,
         view: &View,
         from: ListenerKind,
-    ) -> Option<Decided> {
+    ) -> Option<LocalResult> {
         match from {
             ListenerKind::Broker => check_replaced(view, resource).err().map(Err),
             ListenerKind::Controller => None,

@@ -2,12 +2,12 @@
 
 use milena_protocol::AlterReplicaLogDirsRequest;
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::upkeep::MovesEvent;
 use crate::upkeep::moves::for_each;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

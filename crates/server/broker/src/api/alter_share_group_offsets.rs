@@ -9,10 +9,10 @@ use milena_protocol::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRespo
 use tracing::info;
 
 use super::group_acls::authorize_offset_change;
-use super::{Api, Broker, Caller, On, Operation, Outbox, Action, Reply, to_coordinator};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

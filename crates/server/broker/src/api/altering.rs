@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 
 use milena_base::ErrorCode;
-use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, Refused, ResourceType};
+use milena_config::alter::{self, AlterOp, ConfigChanges, ConfigValues, AlterError, ResourceType};
 use milena_controller::ControllerRequest;
 use milena_metadata::ConfigResource;
 use milena_protocol::alter_configs_request::AlterConfigsResource as Replaced;
 use milena_protocol::incremental_alter_configs_request::AlterConfigsResource as Altered;
-use milena_protocol::{ApiKey, Refuse, Str};
+use milena_protocol::{ApiKey, ErrorResponse, Str};
 
 use super::{ResponseFilters, Broker, Caller, Operation, Outbox, Reply, Resource};
 use super::{controller_call, refuse_some};
@@ -20,7 +20,7 @@ use crate::view::loggers::Refusal;
 use crate::view::settings::ListenerKind;
 
 /// A request that changes the configs of resources.
-pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
+pub(super) trait AlterConfigsApi: ErrorResponse + Into<ControllerRequest> {
     /// The request entry for one resource.
     type Entry;
     /// The response entry for one resource.
@@ -39,10 +39,10 @@ pub(super) trait Alteration: Refuse + Into<ControllerRequest> {
     }
 
     /// Handles a resource locally. Returns `None` if the controller must handle it.
-    fn decide(&self, entry: &Self::Entry, view: &View, from: ListenerKind) -> Option<Decided>;
+    fn decide(&self, entry: &Self::Entry, view: &View, from: ListenerKind) -> Option<LocalResult>;
 }
 
-/// The parts of an [`Alteration`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
+/// The parts of an [`AlterConfigsApi`] that are identical for AlterConfigs and IncrementalAlterConfigs apart from their
 /// types.
 macro_rules! common_parts {
     ($entry:ty, $result:ident) => {
@@ -74,10 +74,10 @@ macro_rules! common_parts {
 pub(super) use common_parts;
 
 /// The result of handling a resource on this node.
-pub(super) type Decided = Result<(), Refusal>;
+pub(super) type LocalResult = Result<(), Refusal>;
 
 /// `last` holds the changes to apply to the complete response.
-pub(super) fn alter<Q: Alteration>(
+pub(super) fn alter<Q: AlterConfigsApi>(
     broker: &Broker,
     caller: &Caller,
     mut request: Q,
@@ -146,7 +146,7 @@ pub(super) fn alter<Q: Alteration>(
     Reply::Parked
 }
 
-fn named_twice<Q: Alteration>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {
+fn named_twice<Q: AlterConfigsApi>(entries: &[Q::Entry]) -> BTreeSet<(i8, Str)> {
     let mut seen = BTreeSet::new();
     let named = entries.iter().map(Q::resource);
     named
@@ -174,7 +174,7 @@ fn refuse<T>(reason: impl Into<String>) -> Result<T, Refusal> {
     Err((ErrorCode::InvalidRequest, reason.into()))
 }
 
-fn refusal(refused: Refused) -> Refusal {
+fn refusal(refused: AlterError) -> Refusal {
     (refused.code, refused.message)
 }
 

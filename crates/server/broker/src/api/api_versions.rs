@@ -12,13 +12,13 @@ use milena_metadata::{Features, KRAFT_VERSION, METADATA_VERSION};
 use milena_protocol::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, Refuse, Str};
+use milena_protocol::{ApiKey, ApiVersionsRequest, ApiVersionsResponse, ErrorResponse, Str};
 
-use super::{Api, Broker, Caller, On, Outbox, Reply};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

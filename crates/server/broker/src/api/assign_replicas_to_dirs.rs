@@ -2,10 +2,10 @@
 
 use milena_protocol::AssignReplicasToDirsRequest;
 
-use super::{Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, to_controller};
+use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, to_controller};
 
 pub(super) const API: Api = Api {
-    on: On::Controllers,
+    on: ServedOn::Controllers,
     quick: false,
 };
 

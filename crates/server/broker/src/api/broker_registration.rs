@@ -3,10 +3,10 @@
 
 use milena_protocol::BrokerRegistrationRequest;
 
-use super::{Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, to_controller};
+use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, to_controller};
 
 pub(super) const API: Api = Api {
-    on: On::Controllers,
+    on: ServedOn::Controllers,
     quick: false,
 };
 

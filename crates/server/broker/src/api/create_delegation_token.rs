@@ -5,12 +5,12 @@ use milena_base::ErrorCode;
 use milena_protocol::{CreateDelegationTokenRequest, CreateDelegationTokenResponse, Str};
 
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, controller_call,
+    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, controller_call,
     may_request_tokens,
 };
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

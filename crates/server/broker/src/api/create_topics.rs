@@ -10,13 +10,13 @@ use milena_protocol::create_topics_response::CreatableTopicResult;
 use milena_protocol::{ApiKey, CreateTopicsRequest, CreateTopicsResponse};
 
 use super::own_keys::take_from_new_topics;
-use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
 use super::{controller_call, refuse_some_of};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 
@@ -27,7 +27,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let filters = take_from_new_topics(broker, caller, &mut request);
-    let required_acls = Some(RequiredAcls::Each(authorize));
+    let required_acls = Some(RequiredAcls::PerResource(authorize));
     let call = controller_call(&broker.view, caller, request, required_acls, filters);
     out.actions.push(broker.view.route(call));
     Reply::Parked
@@ -98,7 +98,7 @@ pub(super) fn make_for(
         view,
         &caller,
         request,
-        Some(RequiredAcls::Each(authorize)),
+        Some(RequiredAcls::PerResource(authorize)),
         ResponseFilters::default(),
     );
     call.callback = Some(callback);

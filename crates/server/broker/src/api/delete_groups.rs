@@ -4,11 +4,11 @@ use milena_controller::named_of;
 use milena_protocol::{DeleteGroupsRequest, DeleteGroupsResponse};
 use tracing::info;
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

@@ -8,11 +8,11 @@ use milena_protocol::delete_records_response::{
 };
 use milena_protocol::{DeleteRecordsRequest, DeleteRecordsResponse, Str};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

@@ -5,11 +5,11 @@ use milena_controller::ControllerRequest;
 use milena_metadata::Image;
 use milena_protocol::DeleteTopicsRequest;
 
-use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource};
 use super::{refuse_some_of, to_controller};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 
@@ -19,7 +19,7 @@ pub(super) fn handle(
     request: DeleteTopicsRequest,
     out: &mut Outbox,
 ) -> Reply {
-    to_controller(broker, caller, request, RequiredAcls::Each(authorize), out)
+    to_controller(broker, caller, request, RequiredAcls::PerResource(authorize), out)
 }
 
 fn authorize(caller: &Caller, image: &Image, request: &mut ControllerRequest, filters: &mut ResponseFilters) {

@@ -7,10 +7,10 @@ use milena_metadata::{AclFilter, Image};
 use milena_protocol::describe_acls_response::{AclDescription, DescribeAclsResource};
 use milena_protocol::{DescribeAclsRequest, DescribeAclsResponse, Str};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

@@ -8,7 +8,7 @@ use milena_protocol::describe_client_quotas_request::ComponentData;
 use milena_protocol::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use milena_protocol::{DescribeClientQuotasRequest, DescribeClientQuotasResponse, Str, denial};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 
 const TYPES: [&str; 3] = ["user", "client-id", "ip"];
 const MATCH_EXACT: i8 = 0;
@@ -27,7 +27,7 @@ enum NameMatch {
 }
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

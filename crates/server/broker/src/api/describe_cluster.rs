@@ -4,7 +4,7 @@ use milena_base::ErrorCode;
 use milena_protocol::describe_cluster_response::{DescribeClusterBroker, LoadSample};
 use milena_protocol::{DescribeClusterRequest, DescribeClusterResponse};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
 use crate::view::settings::ListenerKind;
@@ -13,7 +13,7 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

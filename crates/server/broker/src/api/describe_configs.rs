@@ -12,14 +12,14 @@ use milena_protocol::describe_configs_response::{
 use milena_protocol::{DescribeConfigsRequest, DescribeConfigsResponse, Str, denial};
 
 use super::altering::right;
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, own_keys};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, own_keys};
 use crate::view::View;
 use crate::view::configs::own;
 use crate::view::loggers::Refusal;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

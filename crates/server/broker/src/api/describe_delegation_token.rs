@@ -13,10 +13,10 @@ use milena_protocol::{
     DelegationTokenRecord, DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, Str,
 };
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, may_request_tokens};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, may_request_tokens};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

@@ -3,11 +3,11 @@
 use milena_protocol::describe_groups_response::DescribedGroup;
 use milena_protocol::{DescribeGroupsRequest, Str};
 
-use super::group_acls::{Described, authorize_describe};
-use super::{Api, Broker, Caller, On, Outbox, Action, Reply, to_coordinator};
+use super::group_acls::{GroupDescription, authorize_describe};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -28,7 +28,7 @@ pub(super) fn handle(
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-impl Described for DescribedGroup {
+impl GroupDescription for DescribedGroup {
     fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)> {
         (self.error_code == 0).then_some((&self.group_id, &mut self.authorized_operations))
     }

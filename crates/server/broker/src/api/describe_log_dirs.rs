@@ -13,13 +13,13 @@ use milena_protocol::describe_log_dirs_response::{
 use milena_protocol::{DescribeLogDirsRequest, DescribeLogDirsResponse, Str};
 use milena_tiered::store::StoreHealth;
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::partitions::hosted::Hosted;
 
 type PartitionFilter = Option<BTreeMap<String, BTreeSet<i32>>>;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

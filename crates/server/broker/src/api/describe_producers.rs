@@ -7,12 +7,12 @@ use milena_protocol::describe_producers_response::{
 };
 use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, share_backlog};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, share_backlog};
 use crate::partitions::Partitions;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

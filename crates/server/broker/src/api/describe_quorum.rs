@@ -4,10 +4,10 @@
 use milena_protocol::DescribeQuorumRequest;
 use milena_raft::RaftRequest;
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

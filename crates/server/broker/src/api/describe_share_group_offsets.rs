@@ -12,11 +12,11 @@ use milena_protocol::{
     Failable, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, Str,
 };
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

@@ -11,12 +11,12 @@ use milena_protocol::describe_topic_partitions_response::{
 use milena_protocol::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, Str};
 
 use super::metadata::{leader_error, offline_replicas};
-use super::{Api, Broker, Caller, On, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

@@ -3,11 +3,11 @@
 use milena_coordinator::TopicAuthorizer;
 use milena_protocol::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
 use super::{refuse_some, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: true,
 };
 

@@ -12,10 +12,10 @@ use milena_protocol::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, Str,
 };
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

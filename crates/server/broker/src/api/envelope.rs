@@ -9,11 +9,11 @@ use milena_base::ErrorCode;
 use milena_connection::{Incoming, call};
 use milena_protocol::{ApiKey, EnvelopeRequest, EnvelopeResponse};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
-use crate::events::reply::Enveloped;
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
+use crate::events::reply::EnvelopeHeader;
 
 pub(super) const API: Api = Api {
-    on: On::Controllers,
+    on: ServedOn::Controllers,
     quick: false,
 };
 
@@ -50,7 +50,7 @@ pub(super) fn handle(
         return refuse(ErrorCode::InvalidRequest);
     }
     let mut to = caller.to;
-    to.envelope = Some(Enveloped {
+    to.envelope = Some(EnvelopeHeader {
         version: caller.to.version,
         correlation_id: caller.to.correlation_id,
     });

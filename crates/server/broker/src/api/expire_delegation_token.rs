@@ -3,10 +3,10 @@
 use milena_base::ErrorCode;
 use milena_protocol::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Outbox, Reply, controller_call, may_request_tokens};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Outbox, Reply, controller_call, may_request_tokens};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

@@ -18,10 +18,10 @@ use milena_protocol::fetch_response::{
 use milena_protocol::{FetchRequest, FetchResponse, Records, Str};
 use milena_raft::RaftRequest;
 use milena_replica::{
-    FetchNote, Isolation, Offsets, PartitionRead, ReadResult, ReadFrom, ReadRefused,
+    FollowerFetch, Isolation, Offsets, PartitionRead, ReadResult, ReadFrom, ReadFailure,
 };
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
 use crate::events::caller::Resource;
 use crate::events::replication::InSyncEvent;
 use crate::events::reply::ReplyTo;
@@ -30,18 +30,18 @@ use crate::partitions::permit::ReadPermit;
 use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead, RemoteReads};
 use crate::stripes::StripedArc;
 use crate::view::View;
-use crate::view::quotas::{Kind, Share};
+use crate::view::quotas::{Kind, ClientQuota};
 use crate::view::settings::{ListenerKind, Settings};
 use crate::waiting::Waiting;
 use crate::waiting::expedite::wait_after;
-use crate::waiting::parked::{Cause, DelayedOperation, Parked, Place};
+use crate::waiting::parked::{WatchKey, DelayedOperation, Parked, ParkedSlot};
 use crate::waiting::sessions::{
-    RequestedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchAuthState, Looked, NextRead,
+    RequestedPartition, Cursor, FetchContext, FetchKey, FetchParameters, FetchAuthState, PartitionResult, NextRead,
     SessionOwner,
 };
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 
@@ -98,7 +98,7 @@ pub(super) fn handle(
     if caller.to.throttle_time_ms > 0 {
         return fetch.empty_response(&broker.waiting, caller.to);
     }
-    let attempt = fetch.attempt(&broker.waiting, Look::First, out);
+    let attempt = fetch.attempt(&broker.waiting, ReadPass::First, out);
     let wait = fetch.wait_max(&attempt, request.max_wait_ms);
     if wait.is_zero() || fetch.context.is_empty() || fetch.is_satisfied_by(&attempt) {
         return fetch.respond(&broker.waiting, attempt);
@@ -194,9 +194,9 @@ impl Reader {
 
 /// A fetch is counted, and a follower's position is recorded, only when the request arrives.
 #[derive(Clone, Copy)]
-enum Look {
+enum ReadPass {
     First,
-    Again,
+    Retry,
 }
 
 fn bounded(requested: i32, max: usize) -> usize {
@@ -212,14 +212,14 @@ struct Fetch {
     /// When the follower was last expedited before this fetch arrived.
     expedited_at: Option<Instant>,
     /// The consumer's quota, if it has one.
-    share: Option<Share>,
+    share: Option<ClientQuota>,
     context: FetchContext,
     remote: StripedArc<RemoteReads>,
 }
 
 impl Parked for Fetch {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
-        let attempt = self.attempt(place.waiting, Look::Again, out);
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
+        let attempt = self.attempt(place.waiting, ReadPass::Retry, out);
         let is_expedited = self.reader.expedited_at(place.waiting) != self.expedited_at;
         if (place.expired || is_expedited || self.is_satisfied_by(&attempt)) && place.leave() {
             if place.expired {
@@ -243,7 +243,7 @@ impl Parked for Fetch {
 /// The result of one attempt to read all requested partitions.
 #[derive(Default)]
 struct Attempt {
-    results: Vec<Looked>,
+    results: Vec<PartitionResult>,
     slices: Vec<FileSlice>,
     /// The partition of each slice.
     read: Vec<Arc<Hosted>>,
@@ -262,9 +262,9 @@ struct Attempt {
 
 impl Fetch {
     /// The events that can complete this fetch: a change of its session, its partitions or its follower.
-    fn causes(&self, view: &View) -> Vec<Cause> {
+    fn causes(&self, view: &View) -> Vec<WatchKey> {
         let follower = match self.reader {
-            Reader::Follower(follower, _) => Some(Cause::Follower(follower)),
+            Reader::Follower(follower, _) => Some(WatchKey::Follower(follower)),
             Reader::Consumer { .. } => None,
         };
         match self.context.session_id() {
@@ -272,9 +272,9 @@ impl Fetch {
                 let image = view.borrow_image();
                 let requested = self.context.requested().iter();
                 let ids = requested.filter_map(|requested| requested.key.resolve(&image).ok());
-                ids.map(Cause::Partition).chain(follower).collect()
+                ids.map(WatchKey::Partition).chain(follower).collect()
             }
-            session => once(Cause::Session(session)).chain(follower).collect(),
+            session => once(WatchKey::Session(session)).chain(follower).collect(),
         }
     }
 
@@ -295,7 +295,7 @@ impl Fetch {
         }
     }
 
-    fn attempt(&self, waiting: &Waiting, look: Look, out: &mut Outbox) -> Attempt {
+    fn attempt(&self, waiting: &Waiting, look: ReadPass, out: &mut Outbox) -> Attempt {
         let (mut attempt, mut cursor) = (Attempt::default(), Cursor::default());
         loop {
             let is_full = attempt.has_backlog && attempt.bytes >= self.min_bytes;
@@ -313,7 +313,7 @@ impl Fetch {
         requested: Vec<RequestedPartition>,
         attempt: &mut Attempt,
         waiting: &Waiting,
-        look: Look,
+        look: ReadPass,
         out: &mut Outbox,
     ) {
         let image = waiting.partitions.view.borrow_image();
@@ -328,7 +328,7 @@ impl Fetch {
         waiting.sessions.watch(&self.context, here);
         attempt.results.reserve(requested.len());
         for (requested, found) in requested.into_iter().zip(found) {
-            let one = One {
+            let one = PartitionReader {
                 fetch: self,
                 waiting,
                 parameters: &requested.parameters,
@@ -340,7 +340,7 @@ impl Fetch {
             let mut next_read = NextRead::Always;
             let read = found.and_then(|found| Ok((one.read(&found, out)?, found.hosted)));
             let data = match read {
-                Ok((Read::Here(result, next), hosted)) => {
+                Ok((Read::Local(result, next), hosted)) => {
                     next_read = next;
                     attempt.has_backlog |= next == NextRead::Backlog;
                     attempt.take(partition, result, hosted)
@@ -349,14 +349,14 @@ impl Fetch {
                     let bytes_max = requested.parameters.max_bytes.max(0) as usize;
                     attempt.take_remote(partition, result, read, bytes_max, hosted)
                 }
-                Ok((Read::Moved(log_start), _)) => attempt.moved(partition, log_start),
-                Ok((Read::At(replica, offsets), _)) => attempt.send_to(partition, replica, offsets),
+                Ok((Read::MovedToRemote(log_start), _)) => attempt.moved(partition, log_start),
+                Ok((Read::PreferredReplica(replica, offsets), _)) => attempt.send_to(partition, replica, offsets),
                 Err(code) => {
                     attempt.must_respond = true;
                     error_data(partition, code)
                 }
             };
-            attempt.results.push(Looked {
+            attempt.results.push(PartitionResult {
                 requested,
                 data,
                 next_read,
@@ -409,7 +409,7 @@ impl Fetch {
         let mut results = attempt.results;
         self.context.record_sent(&mut results);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
-        for Looked { requested, data, .. } in results {
+        for PartitionResult { requested, data, .. } in results {
             let key = &*requested.key;
             let same = |topic: &FetchableTopicResponse| {
                 topic.topic_id == key.topic_id && topic.topic == key.topic
@@ -440,46 +440,46 @@ struct HostedPartition<'a> {
 }
 
 /// The context for reading one partition of a fetch.
-struct One<'a> {
+struct PartitionReader<'a> {
     fetch: &'a Fetch,
     waiting: &'a Waiting,
     parameters: &'a FetchParameters,
     /// The bytes already read from earlier partitions.
     taken: usize,
     pending_bytes: usize,
-    look: Look,
+    look: ReadPass,
 }
 
 /// The result of reading one partition.
 enum Read {
-    Here(ReadResult, NextRead),
+    Local(ReadResult, NextRead),
     Remote(ReadResult, RemoteRead),
     /// The follower has to start from remote storage, with this log start offset.
-    Moved(Offset),
+    MovedToRemote(Offset),
     /// The preferred read replica.
-    At(BrokerId, Offsets),
+    PreferredReplica(BrokerId, Offsets),
 }
 
-impl One<'_> {
+impl PartitionReader<'_> {
     fn read(&self, found: &HostedPartition<'_>, out: &mut Outbox) -> Result<Read, ErrorCode> {
         let (id, hosted) = (found.id, &*found.hosted);
-        if matches!(self.look, Look::First) {
+        if matches!(self.look, ReadPass::First) {
             hosted.traffic.fetches.one();
         }
         let partitions = &self.waiting.partitions;
         let read = match &self.fetch.reader {
             Reader::Follower(follower, epoch) => {
-                let note = FetchNote {
+                let note = FollowerFetch {
                     follower: *follower,
                     offset: Offset(self.parameters.offset),
                     log_start: Offset(self.parameters.log_start),
                     broker_epoch: *epoch,
                 };
                 match self.replicate(found, &note, out) {
-                    Err(ReadRefused::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
-                        Ok(Read::Moved(hosted.partition.offsets().log_start))
+                    Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage)) => {
+                        Ok(Read::MovedToRemote(hosted.partition.offsets().log_start))
                     }
-                    read => read.map(|(result, next)| Read::Here(result, next)),
+                    read => read.map(|(result, next)| Read::Local(result, next)),
                 }
             }
             Reader::Consumer {
@@ -495,17 +495,17 @@ impl One<'_> {
                     hosted
                         .partition
                         .leader_for(self.parameters.current_leader_epoch)?;
-                    return Ok(Read::At(replica, hosted.partition.offsets()));
+                    return Ok(Read::PreferredReplica(replica, hosted.partition.offsets()));
                 }
                 self.consume(found, *from, out)
             }
         };
         read.map_err(|refused| match refused {
-            ReadRefused::Code(code) => {
+            ReadFailure::Code(code) => {
                 hosted.traffic.not_fetched(code);
                 code
             }
-            ReadRefused::Fault(fault) => {
+            ReadFailure::Fault(fault) => {
                 partitions.on_fault(fault, out);
                 ErrorCode::KafkaStorageError
             }
@@ -517,7 +517,7 @@ impl One<'_> {
         found: &HostedPartition<'_>,
         from: ReadFrom,
         out: &mut Outbox,
-    ) -> Result<Read, ReadRefused> {
+    ) -> Result<Read, ReadFailure> {
         let left = self
             .fetch
             .max_bytes
@@ -534,7 +534,7 @@ impl One<'_> {
             (result, Some(remote)) => Read::Remote(result, remote),
             (result, None) => {
                 let next = self.next_read(&result);
-                Read::Here(result, next)
+                Read::Local(result, next)
             }
         })
     }
@@ -564,9 +564,9 @@ impl One<'_> {
     fn replicate(
         &self,
         found: &HostedPartition<'_>,
-        note: &FetchNote,
+        note: &FollowerFetch,
         out: &mut Outbox,
-    ) -> Result<(ReadResult, NextRead), ReadRefused> {
+    ) -> Result<(ReadResult, NextRead), ReadFailure> {
         let (id, hosted, permit) = (found.id, &*found.hosted, found.permit);
         let mut read = self.whole(ReadFrom::Replica);
         let partitions = &self.waiting.partitions;
@@ -581,15 +581,15 @@ impl One<'_> {
         read.bytes_max = allowance.min(read.bytes_max as usize) as u32;
         read.at_least_one &= allowance > 0;
         let result = match self.look {
-            Look::Again => permit.read(partition, read)?,
-            Look::First => {
+            ReadPass::Retry => permit.read(partition, read)?,
+            ReadPass::First => {
                 let (result, noted) =
                     permit.read_for_replication(partition, read, note, self.fetch.caller.now)?;
                 if noted.high_watermark_moved {
                     self.waiting.high_watermark_moved(id, hosted, out);
                 }
                 if noted.may_join {
-                    out.post(InSyncEvent::Look(id));
+                    out.post(InSyncEvent::Check(id));
                 }
                 result
             }

@@ -7,17 +7,17 @@ use milena_protocol::find_coordinator_response::Coordinator;
 use milena_protocol::{FindCoordinatorRequest, FindCoordinatorResponse, Str, denial};
 use milena_share::SharePartition;
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::view::auto_create::create_internal;
 use crate::view::{View, topics};
-use crate::waiting::parked::{Cause, Parked, Place};
+use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -36,13 +36,13 @@ pub(super) fn handle(
     };
     // The broker creates the topic on its own behalf, so the client needs no ACL for it.
     create_internal(&broker.view, missing, caller.now, out);
-    let search = Search {
+    let search = DelayedFindCoordinator {
         caller: caller.clone(),
         request,
         missing,
     };
     let deadline = caller.now.mono + TIMEOUT;
-    let (of, causes) = (Some(caller.to.connection), vec![Cause::InternalTopic]);
+    let (of, causes) = (Some(caller.to.connection), vec![WatchKey::InternalTopic]);
     broker.waiting.park(search, of, causes, deadline, out);
     Reply::Parked
 }
@@ -61,14 +61,14 @@ fn missing_topic(
 }
 
 /// A request that waits for the internal topic to be created.
-struct Search {
+struct DelayedFindCoordinator {
     caller: Caller,
     request: FindCoordinatorRequest,
     missing: &'static str,
 }
 
-impl Parked for Search {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+impl Parked for DelayedFindCoordinator {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         let view = &place.waiting.partitions.view;
         let is_over = place.expired || view.topic_id(self.missing).is_some();
         if is_over && place.leave() {

@@ -5,11 +5,11 @@ use milena_base::ErrorCode;
 use milena_protocol::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, Str};
 use milena_records::Compression;
 
-use super::{Api, Broker, Caller, On, Outbox, Reply};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::telemetry::client;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

@@ -2,16 +2,16 @@
 
 use milena_base::ErrorCode;
 use milena_coordinator::TopicAuthorizer;
-use milena_protocol::{Refuse, Str};
+use milena_protocol::{ErrorResponse, Str};
 
 use super::{ResponseFilters, Caller, Operation, Resource, refuse_some, refuse_some_by};
 
 /// Kafka's message for a group that is hidden because of its topics.
-pub(super) const UNSEEN_TOPICS: &str =
+pub(super) const UNAUTHORIZED_TOPICS_MESSAGE: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 /// A group in the response of a describe API.
-pub(super) trait Described: Send + Sync + 'static {
+pub(super) trait GroupDescription: Send + Sync + 'static {
     /// The group's id and its field for the authorized operations; `None` if the group has an error.
     fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)>;
 
@@ -26,7 +26,7 @@ pub(super) trait Described: Send + Sync + 'static {
 
 /// Removes the groups that the caller may not describe from the request. The returned amends add their errors, and hide
 /// each group that uses a topic that the caller may not describe.
-pub(super) fn authorize_describe<Q: Refuse, G: Described>(
+pub(super) fn authorize_describe<Q: ErrorResponse, G: GroupDescription>(
     caller: &Caller,
     with_operations: bool,
     request: &mut Q,
@@ -51,7 +51,7 @@ pub(super) fn authorize_describe<Q: Refuse, G: Described>(
 
 /// Authorizes a request that alters or deletes a group's offsets. It needs an operation on the group, and `READ` on
 /// each topic. Denied topics are removed from the request, and the returned amends add their errors.
-pub(super) fn authorize_offset_change<Q: Refuse, T, A: Send + Sync + 'static>(
+pub(super) fn authorize_offset_change<Q: ErrorResponse, T, A: Send + Sync + 'static>(
     caller: &Caller,
     (operation, group): (Operation, &str),
     request: &mut Q,

@@ -8,14 +8,14 @@ use milena_protocol::{IncrementalAlterConfigsRequest, Str};
 use milena_tiered::storage::MARKER_ID;
 
 use super::altering::{
-    Alteration, Decided, alter, alter_loggers, check_altered, check_altered_entries, common_parts,
+    AlterConfigsApi, LocalResult, alter, alter_loggers, check_altered, check_altered_entries, common_parts,
 };
-use super::{Api, Broker, Caller, On, Outbox, Reply, own_keys};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, own_keys};
 use crate::view::View;
 use crate::view::settings::ListenerKind;
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 
@@ -39,7 +39,7 @@ fn begins_generation(configs: &[AlterableConfig]) -> bool {
     matches!(configs, [first, rest @ ..] if *first.name == *GENERATION && rest.iter().all(disables_deletion))
 }
 
-impl Alteration for IncrementalAlterConfigsRequest {
+impl AlterConfigsApi for IncrementalAlterConfigsRequest {
     common_parts!(AlterConfigsResource, AlterConfigsResourceResponse);
 
     fn is_made_by_brokers(resource: &AlterConfigsResource) -> bool {
@@ -54,7 +54,7 @@ impl Alteration for IncrementalAlterConfigsRequest {
         resource: &AlterConfigsResource,
         view: &View,
         from: ListenerKind,
-    ) -> Option<Decided> {
+    ) -> Option<LocalResult> {
         let is_logger = resource.resource_type == ConfigResource::BROKER_LOGGER;
         let checked = match from {
             ListenerKind::Broker => check_altered_entries(resource),

@@ -4,12 +4,12 @@ use milena_base::ErrorCode;
 use milena_protocol::InitProducerIdRequest;
 
 use super::ways::client_request;
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::TxnEvent;
 use crate::waiting::producer_ids;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -44,6 +44,6 @@ pub(super) fn handle(
         return Reply::Parked;
     }
     let request = client_request(caller, request, ResponseFilters::default());
-    out.post(TxnEvent::Start(request));
+    out.post(TxnEvent::InitProducerId(request));
     Reply::Parked
 }

@@ -7,7 +7,7 @@ use milena_metadata::{ConfigResource, Image};
 use milena_protocol::list_config_resources_response::ConfigResource as Row;
 use milena_protocol::{ListConfigResourcesRequest, ListConfigResourcesResponse, Str};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource, own_keys};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource, own_keys};
 
 const SUPPORTED: [i8; 5] = [
     ConfigResource::TOPIC,
@@ -18,7 +18,7 @@ const SUPPORTED: [i8; 5] = [
 ];
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

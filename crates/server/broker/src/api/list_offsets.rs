@@ -14,16 +14,16 @@ use milena_protocol::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use milena_protocol::{ListOffsetsRequest, ListOffsetsResponse, Str};
-use milena_replica::{Isolation, LookedUpBy, Lookup, ReadRefused};
+use milena_replica::{Isolation, LookupRequester, Lookup, ReadFailure};
 
-use super::{Api, Broker, Caller, On, Outbox, Reply};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::metadata::log_ends::DEBUGGING_REPLICA;
 use crate::partitions::Partitions;
 use crate::remote::lookups::{LookupOutcome, RemoteLookup};
-use crate::waiting::parked::{Parked, Place};
+use crate::waiting::parked::{Parked, ParkedSlot};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -34,10 +34,10 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let by = match (request.replica_id, request.isolation_level) {
-        (0.., _) => LookedUpBy::Follower,
-        (DEBUGGING_REPLICA, _) => LookedUpBy::Debugger,
-        (_, 1) => LookedUpBy::Consumer(Isolation::ReadCommitted),
-        (_, _) => LookedUpBy::Consumer(Isolation::ReadUncommitted),
+        (0.., _) => LookupRequester::Follower,
+        (DEBUGGING_REPLICA, _) => LookupRequester::Debugger,
+        (_, 1) => LookupRequester::Consumer(Isolation::ReadCommitted),
+        (_, _) => LookupRequester::Consumer(Isolation::ReadUncommitted),
     };
     let twice = named_twice(&request);
     let mut refused_once = BTreeSet::new();
@@ -54,8 +54,8 @@ pub(super) fn handle(
                 false => look_up(&broker.partitions, caller, &topic.name, partition, by, out),
             };
             let response = match found {
-                Ok(Found::Local(response)) => response,
-                Ok(Found::Remote(search)) => {
+                Ok(PartitionLookup::Local(response)) => response,
+                Ok(PartitionLookup::Remote(search)) => {
                     searches.push(((topics.len(), partitions.len()), search));
                     refused(index, ErrorCode::RequestTimedOut)
                 }
@@ -84,19 +84,19 @@ pub(super) fn handle(
 /// The indexes of a topic and of one of its partitions in the response.
 type Position = (usize, usize);
 
-enum Found {
+enum PartitionLookup {
     Local(ListOffsetsPartitionResponse),
     Remote(RemoteLookup),
 }
 
 /// A request whose searches in remote storage are in progress.
-struct Searching {
+struct DelayedRemoteListOffsets {
     caller: Caller,
     /// The response, in which unfinished searches have timed out, and their number.
     state: Mutex<(ListOffsetsResponse, usize)>,
 }
 
-impl Searching {
+impl DelayedRemoteListOffsets {
     /// Adds a search's result to the response. Returns whether it was the last one.
     fn finish(
         &self,
@@ -123,8 +123,8 @@ impl Searching {
     }
 }
 
-impl Parked for Searching {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+impl Parked for DelayedRemoteListOffsets {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             place
                 .waiting
@@ -157,7 +157,7 @@ fn park(
             .long("remote.list.offsets.request.timeout.ms")
     };
     let deadline = caller.now.mono + Duration::from_millis(timeout_ms.min(i32::MAX.into()) as u64);
-    let searching = Arc::new(Searching {
+    let searching = Arc::new(DelayedRemoteListOffsets {
         caller: caller.for_parking(),
         state: Mutex::new((response, searches.len())),
     });
@@ -212,9 +212,9 @@ fn look_up(
     caller: &Caller,
     topic: &Str,
     requested: &ListOffsetsPartition,
-    by: LookedUpBy,
+    by: LookupRequester,
     out: &mut Outbox,
-) -> Result<Found, ErrorCode> {
+) -> Result<PartitionLookup, ErrorCode> {
     caller.need_describe(topic)?;
     let lookup = lookup(requested.timestamp, caller.version())?;
     let (_, hosted) = partitions.find_named(topic, requested.partition_index)?;
@@ -222,9 +222,9 @@ fn look_up(
     // The local lookup comes first, so that a segment that is deleted meanwhile leads to a remote search.
     let found = hosted.partition.look_up(lookup, by, epoch);
     match RemoteLookup::of(&hosted, lookup, by, epoch) {
-        Some(search) => Ok(Found::Remote(search)),
+        Some(search) => Ok(PartitionLookup::Remote(search)),
         None => {
-            response_of(requested.partition_index, found, caller, partitions, out).map(Found::Local)
+            response_of(requested.partition_index, found, caller, partitions, out).map(PartitionLookup::Local)
         }
     }
 }
@@ -237,11 +237,11 @@ fn response_of(
     out: &mut Outbox,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let found = found.map_err(|refused| match refused {
-        ReadRefused::Code(ErrorCode::OffsetNotAvailable) if caller.version() < 5 => {
+        ReadFailure::Code(ErrorCode::OffsetNotAvailable) if caller.version() < 5 => {
             ErrorCode::LeaderNotAvailable
         }
-        ReadRefused::Code(code) => code,
-        ReadRefused::Fault(fault) => {
+        ReadFailure::Code(code) => code,
+        ReadFailure::Fault(fault) => {
             partitions.on_fault(fault, out);
             ErrorCode::KafkaStorageError
         }

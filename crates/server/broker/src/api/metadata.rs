@@ -15,13 +15,13 @@ use milena_protocol::metadata_response::{
 use milena_protocol::{MetadataRequest, MetadataResponse, Str};
 
 use super::create_topics::{IgnoreResult, creation_right, make_for};
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::caller::AUTHORIZED_OPERATIONS_OMITTED;
 use crate::view::auto_create::creation;
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -32,7 +32,7 @@ pub(super) fn handle(
     out: &mut Outbox,
 ) -> Reply {
     let image = broker.view.image();
-    let view = View {
+    let view = MetadataView {
         node: &broker.view,
         image: &image,
         listener: broker.view.listener_name(caller.listener),
@@ -123,7 +123,7 @@ fn refuse_ids(caller: &Caller, requested: &[MetadataRequestTopic]) -> Option<Rep
 }
 
 /// The metadata visible to a client, given its listener, request version and ACLs.
-struct View<'a> {
+struct MetadataView<'a> {
     node: &'a crate::view::View,
     image: &'a Image,
     listener: &'a str,
@@ -133,7 +133,7 @@ struct View<'a> {
     creates: bool,
 }
 
-impl View<'_> {
+impl MetadataView<'_> {
     fn brokers(&self) -> Vec<MetadataResponseBroker> {
         let alive = self.image.cluster.brokers.values().filter(|b| !b.fenced);
         let rows = alive.filter_map(|broker| {

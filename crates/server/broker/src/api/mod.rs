@@ -118,7 +118,7 @@ use ways::{
 
 /// An API's listeners and handler.
 struct Api {
-    on: On,
+    on: ServedOn,
     /// Whether handling the request takes about as long as an append. If so, the network thread may step the mailbox
     /// itself.
     quick: bool,
@@ -126,7 +126,7 @@ struct Api {
 
 /// The listeners that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum On {
+enum ServedOn {
     Brokers,
     Controllers,
     Both,
@@ -274,9 +274,9 @@ fn is_quick(key: ApiKey) -> bool {
 /// Whether an API is served on a kind of listener.
 fn is_served(kind: ListenerKind, key: ApiKey) -> bool {
     match api(key).on {
-        On::Both => true,
-        On::Brokers => kind == ListenerKind::Broker,
-        On::Controllers => kind == ListenerKind::Controller,
+        ServedOn::Both => true,
+        ServedOn::Brokers => kind == ListenerKind::Broker,
+        ServedOn::Controllers => kind == ListenerKind::Controller,
     }
 }
 

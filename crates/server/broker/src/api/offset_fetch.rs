@@ -11,13 +11,13 @@ use milena_protocol::offset_fetch_response::{
 };
 use milena_protocol::{OffsetFetchRequest, OffsetFetchResponse, Str};
 
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource};
 use super::{to_coordinator, topic_right};
 use crate::events::survey::SurveyEvent;
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: true,
 };
 

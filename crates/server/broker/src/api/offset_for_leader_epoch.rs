@@ -7,11 +7,11 @@ use milena_protocol::offset_for_leader_epoch_response::{
 };
 use milena_protocol::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, Str};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::partitions::Partitions;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

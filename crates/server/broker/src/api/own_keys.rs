@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use milena_base::{ErrorCode, Uuid};
 use milena_config::alter::AlterOp;
 use milena_config::{
-    ConfigEntry, ConfigSource, EntrySynonym, OwnKey, Owner, RETENTION_ON_FULL, TopicSettings,
+    ConfigEntry, ConfigSource, EntrySynonym, ExtensionKey, Owner, RETENTION_ON_FULL, TopicSettings,
     switch,
 };
 use milena_metadata::{ConfigResource, Image};
@@ -24,14 +24,14 @@ use milena_protocol::{
 use super::altering::right;
 use super::{ResponseFilters, Caller, Operation, Resource};
 use crate::view::View;
-use crate::view::configs::{Own, own};
+use crate::view::configs::{Overrides, own};
 use crate::view::loggers::Refusal;
 use crate::view::topics;
 pub(super) use new_topics::take_from_new_topics;
 
 /// The groups and topics whose Milena-specific configs are being changed, by type and name. The value is whether the
 /// request also changes other configs of the resource, or the error.
-type OwnKeyResources = BTreeMap<(i8, Str), Result<bool, Refusal>>;
+type RedirectedResources = BTreeMap<(i8, Str), Result<bool, Refusal>>;
 
 fn owner(resource_type: i8, name: &str) -> Option<Owner> {
     match resource_type {
@@ -50,13 +50,13 @@ pub(super) fn redirect(
 ) -> ResponseFilters {
     let mut filters = ResponseFilters::default();
     let mut moved = Vec::new();
-    let mut redirected = OwnKeyResources::new();
+    let mut redirected = RedirectedResources::new();
     let image = view.image();
     for resource in &mut request.resources {
         let Some(owner) = owner(resource.resource_type, &resource.resource_name) else {
             continue;
         };
-        let is_ours = |config: &mut AlterableConfig| OwnKey::of(owner, &config.name).is_some();
+        let is_ours = |config: &mut AlterableConfig| ExtensionKey::of(owner, &config.name).is_some();
         let ours: Vec<AlterableConfig> = resource.configs.extract_if(.., is_ours).collect();
         if ours.is_empty() {
             continue;
@@ -70,7 +70,7 @@ pub(super) fn redirect(
                     "Error due to duplicate config keys".into(),
                 ));
             }
-            let key = OwnKey::of(owner, &config.name).expect("it was found above");
+            let key = ExtensionKey::of(owner, &config.name).expect("it was found above");
             check(key, &config)?;
             stored(view, &image, resource, key, config)
         });
@@ -141,7 +141,7 @@ fn invalid(reason: String) -> Refusal {
     (ErrorCode::InvalidConfig, reason)
 }
 
-fn check(key: &OwnKey, config: &AlterableConfig) -> Result<(), Refusal> {
+fn check(key: &ExtensionKey, config: &AlterableConfig) -> Result<(), Refusal> {
     match (AlterOp::from_id(config.config_operation), &config.value) {
         (Some(AlterOp::Delete), _) => Ok(()),
         (Some(AlterOp::Set), Some(value)) => key.check(value).map_err(|reason| invalid(reason.0)),
@@ -157,7 +157,7 @@ fn stored(
     view: &View,
     image: &Image,
     resource: &AlterConfigsResource,
-    key: &OwnKey,
+    key: &ExtensionKey,
     config: AlterableConfig,
 ) -> Result<AlterableConfig, Refusal> {
     let name = &resource.resource_name;
@@ -190,8 +190,8 @@ fn stored(
 fn check_topic(
     view: &View,
     topic: &str,
-    own: &Own,
-    key: &OwnKey,
+    own: &Overrides,
+    key: &ExtensionKey,
     value: Option<&str>,
 ) -> Result<(), Refusal> {
     if key.name != RETENTION_ON_FULL || value.and_then(switch) != Some(true) {
@@ -215,7 +215,7 @@ fn check_topic(
 /// Removes the configs that remain stored for deleted topics.
 fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
     let all = image.configs.get(&ConfigResource::default_broker());
-    let is_deleted = |stored: &&Str| match OwnKey::parse_stored(stored) {
+    let is_deleted = |stored: &&Str| match ExtensionKey::parse_stored(stored) {
         Some((key, id)) if key.owner == Owner::Topic => {
             let id = id.parse::<Uuid>().ok();
             id.is_none_or(|id| image.topics.get(id).is_none())
@@ -233,7 +233,7 @@ fn of_deleted_topics(image: &Image) -> Vec<AlterableConfig> {
 /// Copies the result of the cluster-wide resource to the groups and topics.
 fn copy_results_to_owners(
     response: &mut IncrementalAlterConfigsResponse,
-    redirected: OwnKeyResources,
+    redirected: RedirectedResources,
     is_added: bool,
 ) {
     let all = response.responses.iter().position(|response| {
@@ -287,7 +287,7 @@ pub(super) fn leave_out(view: &View, caller: &Caller, request: &mut AlterConfigs
         let is = entries(&image, owner, name);
         let mut changed = None;
         resource.configs.retain(|config| {
-            let Some(key) = OwnKey::of(owner, &config.name) else {
+            let Some(key) = ExtensionKey::of(owner, &config.name) else {
                 return true;
             };
             let is = is.iter().find(|entry| entry.name == key.name);
@@ -330,7 +330,7 @@ pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntr
         return Vec::new();
     };
     let all = image.configs.get(&ConfigResource::default_broker());
-    let set = OwnKey::all(owner).filter_map(|key| {
+    let set = ExtensionKey::all(owner).filter_map(|key| {
         let value = all.get(key.stored(&of).as_str())?;
         let source = match owner {
             Owner::Group => ConfigSource::Group,
@@ -358,7 +358,7 @@ pub(super) fn entries(image: &Image, owner: Owner, name: &str) -> Vec<ConfigEntr
 pub(super) fn groups(image: &Image) -> BTreeSet<Str> {
     let all = image.configs.get(&ConfigResource::default_broker());
     let groups = all.keys().filter_map(|key| {
-        let (key, group) = OwnKey::parse_stored(key)?;
+        let (key, group) = ExtensionKey::parse_stored(key)?;
         (key.owner == Owner::Group).then(|| Str::copy(group))
     });
     groups.collect()

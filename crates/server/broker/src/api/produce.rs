@@ -21,15 +21,15 @@ use milena_protocol::{ProduceRequest, ProduceResponse, Records, Str};
 use milena_records::{CheckOptions, Rejected, ValidBatch, check};
 use milena_replica::{Appended, TransactionCheck, Verification, VerificationGuard};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::events::coordinators::{Deferred, TxnEvent};
 use crate::events::mailbox::Action;
-use crate::events::verification::{AwaitsVerification, VerificationRequest, Support, Verdicts};
+use crate::events::verification::{AwaitsVerification, VerificationRequest, TxnSupport, VerificationResults};
 use crate::partitions::hosted::Hosted;
 use crate::partitions::permit::WritePermit;
 use crate::view::topics;
-use crate::waiting::parked::Cause;
-use parked::{ParkedProduce, Pending};
+use crate::waiting::parked::WatchKey;
+use parked::{ParkedProduce, PendingAppend};
 
 /// The client id that may write to internal topics (`AdminUtils.ADMIN_CLIENT_ID`).
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -37,7 +37,7 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 const TOPIC_IDS_FROM: i16 = 13;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -82,7 +82,7 @@ fn authorize_transaction(caller: &Caller, id: Option<&str>) -> Result<(), ErrorC
 
 /// Older producers do not retry some coordinator errors, so those are mapped to a retriable one.
 fn unverified(error: ErrorCode, version: i16) -> Refusal {
-    let adds_implicitly = Support::of_produce(version) == Support::AddsImplicitly;
+    let adds_implicitly = TxnSupport::of_produce(version) == TxnSupport::AddsImplicitly;
     match error {
         ErrorCode::ConcurrentTransactions if adds_implicitly => error.into(),
         ErrorCode::InvalidTxnState => {
@@ -113,11 +113,11 @@ struct HeldProduce {
     timeout: Duration,
     /// Holds the results of the partitions that did not have to wait.
     response: ProduceResponse,
-    pending: Vec<Pending>,
+    pending: Vec<PendingAppend>,
     failed: bool,
     batches: Vec<HeldBatch>,
     /// The coordinator's results, once it has responded.
-    verdicts: Verdicts,
+    verdicts: VerificationResults,
 }
 
 impl fmt::Debug for HeldProduce {
@@ -131,7 +131,7 @@ impl fmt::Debug for HeldProduce {
 }
 
 impl AwaitsVerification for HeldProduce {
-    fn go_on(mut self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
+    fn go_on(mut self: Box<Self>, verdicts: VerificationResults, out: &mut Outbox) {
         self.verdicts = verdicts;
         out.actions.push(Action::Deferred(self));
     }
@@ -218,7 +218,7 @@ struct Produce<'a> {
     transactional_id: Option<Str>,
     /// The result of authorizing the transactional id.
     right: Result<(), ErrorCode>,
-    pending: Vec<Pending>,
+    pending: Vec<PendingAppend>,
     held: Vec<HeldBatch>,
     failed: bool,
 }
@@ -247,7 +247,7 @@ impl<'a> Produce<'a> {
         if self.pending.is_empty() {
             return self.caller.respond(&response);
         }
-        let causes = self.pending.iter().map(|p| Cause::Partition(p.partition));
+        let causes = self.pending.iter().map(|p| WatchKey::Partition(p.partition));
         let causes = causes.collect();
         let parked = ParkedProduce {
             to: self.caller.to,
@@ -271,7 +271,7 @@ impl<'a> Produce<'a> {
             producer_id: first.producer_id(),
             producer_epoch: first.producer_epoch(),
             partitions: names.collect(),
-            support: Support::of_produce(self.caller.version()),
+            support: TxnSupport::of_produce(self.caller.version()),
             held: Box::new(HeldProduce {
                 broker: self.broker.clone(),
                 caller: self.caller.clone(),
@@ -282,7 +282,7 @@ impl<'a> Produce<'a> {
                 pending: self.pending,
                 failed: self.failed,
                 batches: self.held,
-                verdicts: Verdicts::new(),
+                verdicts: VerificationResults::new(),
             }),
         };
         self.broker.waiting.hold(self.caller.to.connection);
@@ -387,10 +387,10 @@ impl<'a> Produce<'a> {
                 hosted.traffic.not_appended(refusal.code, bytes);
                 refusal.into()
             }
-            Ok((batch, Voucher::Coordinator(guard))) => {
+            Ok((batch, VerificationPlan::Coordinator(guard))) => {
                 Outcome::AwaitsVerification(hosted, id, batch, guard)
             }
-            Ok((batch, Voucher::Known(txn_check))) => {
+            Ok((batch, VerificationPlan::Known(txn_check))) => {
                 Outcome::Done(self.append_batch(permit, &hosted, place, batch, txn_check, out))
             }
         }
@@ -406,10 +406,10 @@ impl<'a> Produce<'a> {
     }
 
     /// Determines how to verify that a transactional batch belongs to an open transaction.
-    fn vouch(&self, hosted: &Hosted, batch: &ValidBatch) -> Result<Voucher, Refusal> {
+    fn vouch(&self, hosted: &Hosted, batch: &ValidBatch) -> Result<VerificationPlan, Refusal> {
         let header = batch.header();
         if !header.is_transactional() {
-            return Ok(Voucher::Known(TransactionCheck::NotNeeded));
+            return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
         }
         if self.transactional_id.is_none() {
             return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
@@ -417,9 +417,9 @@ impl<'a> Produce<'a> {
         if !self
             .broker
             .view
-            .verifies(Support::of_produce(self.caller.version()))
+            .verifies(TxnSupport::of_produce(self.caller.version()))
         {
-            return Ok(Voucher::Known(TransactionCheck::NotNeeded));
+            return Ok(VerificationPlan::Known(TransactionCheck::NotNeeded));
         }
         let (id, epoch) = (header.producer_id(), header.producer_epoch());
         let first = self.held.first().map(|held| *held.batch.header());
@@ -427,10 +427,10 @@ impl<'a> Produce<'a> {
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
         match hosted.partition.begin_verification(id, epoch)? {
-            Verification::NotNeeded => Ok(Voucher::Known(TransactionCheck::AlreadyOpen)),
+            Verification::NotNeeded => Ok(VerificationPlan::Known(TransactionCheck::AlreadyOpen)),
             // With acks=0 a rejection could not be reported. No real client does this.
             Verification::Required(_) if self.acks == 0 => Err(ErrorCode::InvalidTxnState.into()),
-            Verification::Required(guard) => Ok(Voucher::Coordinator(guard)),
+            Verification::Required(guard) => Ok(VerificationPlan::Coordinator(guard)),
         }
     }
 
@@ -466,7 +466,7 @@ impl<'a> Produce<'a> {
         }
         let appended = self.broker.waiting.appended(hosted, appended, out)?;
         if all && !hosted.partition.is_committed(&appended) {
-            self.pending.push(Pending {
+            self.pending.push(PendingAppend {
                 partition: id,
                 place,
                 epoch: appended.leader_epoch,
@@ -513,7 +513,7 @@ impl<'a> Produce<'a> {
 }
 
 /// Proof that a batch belongs to an open transaction, or the need to verify it with the coordinator.
-enum Voucher {
+enum VerificationPlan {
     Known(TransactionCheck),
     Coordinator(VerificationGuard),
 }

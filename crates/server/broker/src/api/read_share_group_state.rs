@@ -2,10 +2,10 @@
 
 use milena_protocol::ReadShareGroupStateRequest;
 
-use super::{Api, Broker, Caller, On, Outbox, Reply, to_share_state};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply, to_share_state};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: true,
 };
 

@@ -7,10 +7,10 @@ use milena_base::ErrorCode;
 use milena_connection::Frame;
 use milena_protocol::{Message, SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use super::{Api, Broker, Caller, On, Outbox, Reply};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

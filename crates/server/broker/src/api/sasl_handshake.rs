@@ -6,10 +6,10 @@ use milena_base::ErrorCode;
 use milena_protocol::{SaslHandshakeRequest, SaslHandshakeResponse, Str};
 
 use super::sasl_authenticate::refuse_late;
-use super::{Api, Broker, Caller, On, Outbox, Reply};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

@@ -9,14 +9,14 @@ use milena_protocol::share_acknowledge_response::{
 use milena_protocol::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, Str};
 use milena_share::{Acknowledgement, acknowledge_type};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::shares::PartitionAcks;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{FINAL_EPOCH, Member};
 use crate::view::View;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

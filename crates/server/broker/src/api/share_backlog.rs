@@ -12,7 +12,7 @@ use milena_protocol::{DescribeProducersRequest, DescribeProducersResponse, Str};
 
 use super::{Broker, Caller, Operation, Outbox, Reply, Resource};
 use crate::events::reply::ReplyTo;
-use crate::shares::backlog::{BacklogCounts, Dated};
+use crate::shares::backlog::{BacklogCounts, DatedCount};
 
 pub(super) fn handle(
     broker: &Broker,
@@ -53,7 +53,7 @@ pub(super) fn handle(
     if requested.is_empty() {
         return caller.respond(&response);
     }
-    let gather = Arc::new(Gather {
+    let gather = Arc::new(ResponseCollector {
         to: caller.to,
         open: Mutex::new((requested.len(), response)),
     });
@@ -66,13 +66,13 @@ pub(super) fn handle(
 }
 
 /// Collects the results of several partitions and sends the response when the last one arrives.
-struct Gather {
+struct ResponseCollector {
     to: ReplyTo,
     /// The number of outstanding partitions, and the response so far.
     open: Mutex<(usize, DescribeProducersResponse)>,
 }
 
-impl Gather {
+impl ResponseCollector {
     fn on_result(
         &self,
         (topic, partition): (usize, usize),
@@ -93,7 +93,7 @@ impl Gather {
     }
 }
 
-fn records(dated: &Dated) -> ShareRecords {
+fn records(dated: &DatedCount) -> ShareRecords {
     ShareRecords {
         records: dated.tally.records,
         first_offset: dated.tally.first.unwrap_or(-1),

@@ -16,15 +16,15 @@ use milena_protocol::{Records, ShareFetchRequest, ShareFetchResponse};
 use super::share_acknowledge::{
     Batch, check_caller, current_leader, invalid_batches, right_on_topics,
 };
-use super::{Api, Broker, Caller, On, Outbox, Reply};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Reply};
 use crate::events::reply::ReplyTo;
 use crate::shares::ack_result::PartitionErrors;
 use crate::shares::sessions::{Change, FINAL_EPOCH, FIRST_EPOCH, Member};
 use crate::shares::waiting_fetch::{ShareFetchParameters, ShareFetchResult};
-use crate::view::quotas::{Kind, Share};
+use crate::view::quotas::{Kind, ClientQuota};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -142,7 +142,7 @@ struct Fetch {
     refused: PartitionErrors,
     parameters: ShareFetchParameters,
     /// The member's quota, if it has one.
-    share: Option<Share>,
+    share: Option<ClientQuota>,
     /// Whether this request closes the session.
     is_last: bool,
 }
@@ -248,7 +248,7 @@ struct Responder {
     listener: usize,
     results: PartitionErrors,
     refused: PartitionErrors,
-    share: Option<Share>,
+    share: Option<ClientQuota>,
     lock_ms: i32,
 }
 
@@ -268,7 +268,7 @@ impl Responder {
             acquisition_lock_timeout_ms: self.lock_ms,
             ..ShareFetchResponse::default()
         };
-        let (mut slices, mut places) = (Vec::new(), Places::default());
+        let (mut slices, mut places) = (Vec::new(), Positions::default());
         for got in found.got {
             let data = places.partition(&mut response, got.id);
             let records = got.acquired.iter().map(|acquired| AcquiredRecords {
@@ -316,12 +316,12 @@ impl Responder {
 
 /// The positions of the topics and partitions in a response.
 #[derive(Default)]
-struct Places {
+struct Positions {
     topics: BTreeMap<Uuid, usize>,
     partitions: BTreeMap<TopicIdPartition, usize>,
 }
 
-impl Places {
+impl Positions {
     /// Returns the entry of a partition, adding it if necessary.
     fn partition<'a>(
         &mut self,

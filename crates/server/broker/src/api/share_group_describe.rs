@@ -4,11 +4,11 @@ use milena_base::ErrorCode;
 use milena_protocol::share_group_describe_response::DescribedGroup;
 use milena_protocol::{Failable, ShareGroupDescribeRequest, Str};
 
-use super::group_acls::{Described, UNSEEN_TOPICS, authorize_describe};
-use super::{Api, Broker, Caller, On, Outbox, Action, Reply, to_coordinator};
+use super::group_acls::{GroupDescription, UNAUTHORIZED_TOPICS_MESSAGE, authorize_describe};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -29,7 +29,7 @@ pub(super) fn handle(
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-impl Described for DescribedGroup {
+impl GroupDescription for DescribedGroup {
     fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)> {
         (self.error_code == 0).then_some((&self.group_id, &mut self.authorized_operations))
     }
@@ -45,6 +45,6 @@ impl Described for DescribedGroup {
 
     fn hide(&mut self) {
         *self = std::mem::take(self).failed(ErrorCode::TopicAuthorizationFailed);
-        self.error_message = Some(UNSEEN_TOPICS.into());
+        self.error_message = Some(UNAUTHORIZED_TOPICS_MESSAGE.into());
     }
 }

@@ -6,11 +6,11 @@ use milena_protocol::ShareGroupHeartbeatRequest;
 
 use super::kept_back::warn_if_disabled;
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 

@@ -4,11 +4,11 @@ use milena_base::ErrorCode;
 use milena_protocol::streams_group_describe_response::{DescribedGroup, Subtopology};
 use milena_protocol::{Str, StreamsGroupDescribeRequest};
 
-use super::group_acls::{Described, authorize_describe};
-use super::{Api, Broker, Caller, On, Outbox, Action, Reply, to_coordinator};
+use super::group_acls::{GroupDescription, authorize_describe};
+use super::{Api, Broker, Caller, ServedOn, Outbox, Action, Reply, to_coordinator};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -29,7 +29,7 @@ pub(super) fn handle(
     to_coordinator(Action::Groups, caller, request, filters, out)
 }
 
-impl Described for DescribedGroup {
+impl GroupDescription for DescribedGroup {
     fn id_and_operations(&mut self) -> Option<(&Str, &mut i32)> {
         (self.error_code == 0).then_some((&self.group_id, &mut self.authorized_operations))
     }

@@ -6,22 +6,22 @@ use std::sync::{Arc, Once};
 
 use milena_base::ErrorCode;
 use milena_controller::ControllerResponse;
-use milena_group::StreamsHeartbeat;
+use milena_group::StreamsHeartbeatResult;
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::streams_group_heartbeat_request::Topology;
-use milena_protocol::{Refuse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use milena_protocol::{ErrorResponse, Str, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::create_topics::{creation_right, make_for};
 use super::kept_back::warn_if_disabled;
 use super::{
-    ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Action, Reply, Resource, to_coordinator,
+    ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Action, Reply, Resource, to_coordinator,
 };
 use crate::events::controller_call::ControllerCallback;
 use crate::view::auto_create::creation_of;
 use crate::view::{View, topics};
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -52,7 +52,7 @@ pub(super) fn handle(
     warn_if_disabled(broker, &WARNED, "a streams group", &request.group_id);
     let mut filters = ResponseFilters::default();
     let (view, client) = (broker.view.clone(), caller.clone());
-    filters.add_with(move |heartbeat: &mut StreamsHeartbeat, out| {
+    filters.add_with(move |heartbeat: &mut StreamsHeartbeatResult, out| {
         make_missing(&view, &client, heartbeat, out);
     });
     to_coordinator(Action::Groups, caller, request, filters, out)
@@ -85,7 +85,7 @@ fn check(caller: &Caller, topology: &Topology) -> Result<(), (ErrorCode, Option<
 fn make_missing(
     view: &Arc<View>,
     caller: &Caller,
-    heartbeat: &mut StreamsHeartbeat,
+    heartbeat: &mut StreamsHeartbeatResult,
     out: &mut Outbox,
 ) {
     let missing = std::mem::take(&mut heartbeat.missing);
@@ -116,11 +116,11 @@ fn make_missing(
         add_detail(heartbeat, &format!("Creation failed: {shown}{more}."));
     }
     if let Some(request) = creation_of(view, missing, caller.now) {
-        make_for(view, caller, request, Arc::new(Made(view.clone())), out);
+        make_for(view, caller, request, Arc::new(RecordCreationResults(view.clone())), out);
     }
 }
 
-fn add_detail(heartbeat: &mut StreamsHeartbeat, detail: &str) {
+fn add_detail(heartbeat: &mut StreamsHeartbeatResult, detail: &str) {
     let statuses = heartbeat.response.status.iter_mut().flatten();
     for status in statuses.filter(|status| status.status_code == MISSING_INTERNAL_TOPICS) {
         status.status_detail = format!("{}; {detail}", status.status_detail).into();
@@ -128,15 +128,15 @@ fn add_detail(heartbeat: &mut StreamsHeartbeat, detail: &str) {
 }
 
 /// Records the creation result of each topic for the next heartbeat.
-struct Made(Arc<View>);
+struct RecordCreationResults(Arc<View>);
 
-impl fmt::Debug for Made {
+impl fmt::Debug for RecordCreationResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Made")
     }
 }
 
-impl ControllerCallback for Made {
+impl ControllerCallback for RecordCreationResults {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let ControllerResponse::CreateTopics(body) = response else {
             return;

@@ -5,19 +5,19 @@
 //! partition.
 
 use milena_base::{ErrorCode, TopicIdPartition, TopicPartition};
-use milena_protocol::{Refuse, TxnOffsetCommitRequest};
+use milena_protocol::{ErrorResponse, TxnOffsetCommitRequest};
 use milena_replica::{TransactionCheck, Verification, VerificationGuard};
 
 use super::ways::client_request;
-use super::{ResponseFilters, Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{ResponseFilters, Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use super::{refuse_some, topic_right};
 use crate::events::caller::ClientRequest;
 use crate::events::coordinators::{GroupsEvent, TxnEvent};
-use crate::events::verification::{AwaitsVerification, VerificationRequest, Support, Verdicts};
+use crate::events::verification::{AwaitsVerification, VerificationRequest, TxnSupport, VerificationResults};
 use crate::view::topics;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: true,
 };
 
@@ -45,7 +45,7 @@ pub(super) fn handle(
         },
         &mut filters,
     );
-    let support = Support::of_offset_commit(caller.version());
+    let support = TxnSupport::of_offset_commit(caller.version());
     let index = broker.view.offsets_partition(&request.group_id);
     let verifies = broker.view.verifies(support);
     let verification = if verifies {
@@ -103,7 +103,7 @@ struct HeldCommit {
 }
 
 impl AwaitsVerification for HeldCommit {
-    fn go_on(self: Box<Self>, verdicts: Verdicts, out: &mut Outbox) {
+    fn go_on(self: Box<Self>, verdicts: VerificationResults, out: &mut Outbox) {
         let HeldCommit { commit, guard } = *self;
         let error = match verdicts.into_values().find(|error| !error.is_none()) {
             None => {

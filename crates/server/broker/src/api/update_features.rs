@@ -4,10 +4,10 @@ use milena_base::ErrorCode;
 use milena_metadata::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION};
 use milena_protocol::{Str, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use super::{Api, Broker, Caller, RequiredAcls, On, Operation, Outbox, Reply, Resource, to_controller};
+use super::{Api, Broker, Caller, RequiredAcls, ServedOn, Operation, Outbox, Reply, Resource, to_controller};
 
 pub(super) const API: Api = Api {
-    on: On::Both,
+    on: ServedOn::Both,
     quick: false,
 };
 

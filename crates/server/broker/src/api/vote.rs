@@ -3,10 +3,10 @@
 use milena_protocol::VoteRequest;
 use milena_raft::RaftRequest;
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, to_quorum};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, to_quorum};
 
 pub(super) const API: Api = Api {
-    on: On::Controllers,
+    on: ServedOn::Controllers,
     quick: false,
 };
 

@@ -6,7 +6,7 @@ use milena_base::{ErrorCode, Instant, Uuid};
 use milena_config::SecurityProtocol;
 use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
 use milena_coordinator as coordinator;
-use milena_protocol::{Refuse, Request, Str};
+use milena_protocol::{ErrorResponse, Request, Str};
 use milena_raft::RaftRequest;
 use milena_share::ShareShard;
 
@@ -46,7 +46,7 @@ pub(super) fn to_coordinator<K: Kind>(
 /// Routes a request to the share coordinator. Only brokers are authorized to send these.
 pub(super) fn to_share_state(
     caller: &Caller,
-    request: impl Refuse + coordinator::Request<ShareShard>,
+    request: impl ErrorResponse + coordinator::Request<ShareShard>,
     out: &mut Outbox,
 ) -> Reply {
     match caller.need(Operation::ClusterAction, Resource::Cluster) {
@@ -164,7 +164,7 @@ pub(super) fn topic_right(
 
 /// Removes the entries that `right` denies from a request, and adds their errors to the response. `entries` and
 /// `results` select the lists in the request and the response.
-pub(super) fn refuse_some<Q: Refuse, I, A: Send + Sync + 'static>(
+pub(super) fn refuse_some<Q: ErrorResponse, I, A: Send + Sync + 'static>(
     caller: &Caller,
     request: &mut Q,
     entries: fn(&mut Q) -> &mut Vec<I>,

@@ -11,13 +11,13 @@ use milena_protocol::write_txn_markers_response::{
 };
 use milena_protocol::{Str, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 
-use super::{Api, Broker, Caller, On, Operation, Outbox, Reply, Resource};
+use super::{Api, Broker, Caller, ServedOn, Operation, Outbox, Reply, Resource};
 use crate::coordinators::markers::WriteMarker;
 use crate::events::coordinators::{Deferred, MarkerCallback};
 use crate::events::reply::ReplyTo;
 
 pub(super) const API: Api = Api {
-    on: On::Brokers,
+    on: ServedOn::Brokers,
     quick: false,
 };
 
@@ -38,12 +38,12 @@ pub(super) fn handle(
     if missing == 0 {
         return caller.respond(&WriteTxnMarkersResponse::default());
     }
-    let gather = Arc::new(Gather::new(caller.to, ids, missing));
+    let gather = Arc::new(ResponseCollector::new(caller.to, ids, missing));
     for (index, entry) in request.markers.iter().enumerate() {
         let marker = marker(entry);
         for topic in &entry.topics {
             for &partition in &topic.partition_indexes {
-                let requester = Box::new(Place {
+                let requester = Box::new(MarkerPosition {
                     gather: gather.clone(),
                     marker: index,
                     topic: topic.name.clone(),
@@ -76,14 +76,14 @@ fn marker(entry: &WritableTxnMarker) -> Marker {
 
 /// A partition's position in the response.
 #[derive(Debug)]
-struct Place {
-    gather: Arc<Gather>,
+struct MarkerPosition {
+    gather: Arc<ResponseCollector>,
     marker: usize,
     topic: Str,
     partition: i32,
 }
 
-impl MarkerCallback for Place {
+impl MarkerCallback for MarkerPosition {
     fn on_result(&self, error: ErrorCode, out: &mut Outbox) {
         let (topic, partition) = (&self.topic, self.partition);
         self.gather.put(self.marker, topic, partition, error, out);
@@ -92,22 +92,22 @@ impl MarkerCallback for Place {
 
 /// Collects the partitions' results into a WriteTxnMarkers response.
 #[derive(Debug)]
-struct Gather {
+struct ResponseCollector {
     to: ReplyTo,
-    state: Mutex<Gathered>,
+    state: Mutex<CollectorState>,
 }
 
 #[derive(Debug)]
-struct Gathered {
+struct CollectorState {
     response: WriteTxnMarkersResponse,
     /// The index of each topic within its marker.
     places: BTreeMap<(usize, Str), usize>,
     missing: usize,
 }
 
-impl Gather {
+impl ResponseCollector {
     /// `missing` is the number of partition results to wait for.
-    fn new(to: ReplyTo, producer_ids: Vec<i64>, missing: usize) -> Gather {
+    fn new(to: ReplyTo, producer_ids: Vec<i64>, missing: usize) -> ResponseCollector {
         let markers = producer_ids
             .into_iter()
             .map(|producer_id| WritableTxnMarkerResult {
@@ -117,9 +117,9 @@ impl Gather {
         let response = WriteTxnMarkersResponse {
             markers: markers.collect(),
         };
-        Gather {
+        ResponseCollector {
             to,
-            state: Mutex::new(Gathered {
+            state: Mutex::new(CollectorState {
                 response,
                 places: BTreeMap::new(),
                 missing,
@@ -129,7 +129,7 @@ impl Gather {
 
     fn put(&self, marker: usize, topic: &Str, partition: i32, error: ErrorCode, out: &mut Outbox) {
         let mut state = self.state.lock().expect("no panic while held");
-        let Gathered {
+        let CollectorState {
             response,
             places,
             missing,

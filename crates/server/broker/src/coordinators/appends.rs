@@ -13,7 +13,7 @@ use crate::events::reply::Outbox;
 use crate::view::topics;
 
 /// An append of a coordinator's records.
-pub(crate) struct Coordinated {
+pub(crate) struct CoordinatorAppend {
     pub broker: Broker,
     /// The internal topic, which also identifies the coordinator.
     pub topic: &'static str,
@@ -27,14 +27,14 @@ pub(crate) struct Coordinated {
     pub txn_check: TransactionCheck,
 }
 
-impl fmt::Debug for Coordinated {
+impl fmt::Debug for CoordinatorAppend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (topic, shard, number) = (self.topic, self.shard, self.number);
         write!(f, "{number}: {:?} for {topic}-{shard}", self.batch)
     }
 }
 
-impl Deferred for Coordinated {
+impl Deferred for CoordinatorAppend {
     fn dir(&self) -> Option<usize> {
         self.broker.partitions.dir_of(self.topic, self.shard)
     }
@@ -50,7 +50,7 @@ impl Deferred for Coordinated {
     }
 }
 
-impl Coordinated {
+impl CoordinatorAppend {
     fn append(self, now: Now, out: &mut Outbox) -> Result<Offset, ErrorCode> {
         let Broker {
             partitions,

@@ -6,9 +6,9 @@ use milena_base::Now;
 use milena_coordinator::{Request, RequestContext, TopicAuthorizer};
 
 use crate::events::caller::{ResponseFilters, ClientRequest};
-use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, ToCoordinator};
+use crate::events::coordinators::{RespondTo, DispatcherOf, Kind, CoordinatorRequest};
 
-impl<K: Kind, R: Request<K::Shard>> ToCoordinator<K> for ClientRequest<R> {
+impl<K: Kind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientRequest<R> {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now) {
         let to = self.caller.to;
         dispatch_request::<K, R>(*self, |filters| RespondTo::Client(to, filters), dispatcher, now);

@@ -15,7 +15,7 @@ use milena_replica::TransactionCheck;
 use tracing::{info, warn};
 
 use crate::broker::Broker;
-use crate::coordinators::appends::Coordinated;
+use crate::coordinators::appends::CoordinatorAppend;
 use crate::coordinators::prefixes::is_truncated;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
@@ -111,7 +111,7 @@ impl CoordinatorLog {
         let batch = built.map_err(|_| ErrorCode::RecordListTooLarge)?;
         self.last += 1;
         self.under_way.insert(shard, self.last);
-        out.actions.push(Action::Deferred(Box::new(Coordinated {
+        out.actions.push(Action::Deferred(Box::new(CoordinatorAppend {
             broker: self.broker.clone(),
             topic: self.topic,
             shard,

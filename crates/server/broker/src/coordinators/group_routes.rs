@@ -38,7 +38,7 @@ impl OffsetsPartitions {
             Event::Request(request) => request.first_id().map_or(0, of_group),
             Event::Log(event) => owner_of(event.shard(), count),
             Event::Stop => return broadcast(count, to, || Event::Stop),
-            Event::Own(event) => match event {
+            Event::Specific(event) => match event {
                 GroupsEvent::TxnOffsetCommit { commit, .. } => of_group(&commit.request.group_id),
                 GroupsEvent::EndTransaction { shard, .. } => owner_of(*shard, count),
                 GroupsEvent::ShareStateResult { gather, .. } => shard_of_tag(*gather, count),
@@ -48,13 +48,13 @@ impl OffsetsPartitions {
                 GroupsEvent::TopicDeleted { id, name } => {
                     return broadcast(count, to, || {
                         let (id, name) = (*id, name.clone());
-                        Event::Own(GroupsEvent::TopicDeleted { id, name })
+                        Event::Specific(GroupsEvent::TopicDeleted { id, name })
                     });
                 }
                 GroupsEvent::TopicsChanged { names, created } => {
                     return broadcast(count, to, || {
                         let (names, created) = (names.clone(), *created);
-                        Event::Own(GroupsEvent::TopicsChanged { names, created })
+                        Event::Specific(GroupsEvent::TopicsChanged { names, created })
                     });
                 }
             },

@@ -19,7 +19,7 @@ use milena_share::SharePartition;
 
 use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, ShareStateResult};
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
 use crate::events::share_state::request_state;
@@ -34,7 +34,7 @@ const LATEST: i64 = -1;
 type Result<T> = std::result::Result<T, ErrorCode>;
 
 /// The results collected so far for one request of a group.
-struct Gather {
+struct ResultCollector {
     shard: i32,
     task_id: StateTaskId,
     missing: usize,
@@ -45,7 +45,7 @@ pub(crate) struct GroupStates {
     broker: Broker,
     /// `group.share.initialize.retry.interval.ms`.
     initialize_for: Duration,
-    gathers: BTreeMap<u64, Gather>,
+    gathers: BTreeMap<u64, ResultCollector>,
     tags: Tags,
     /// Pending end offset lookups: the gather, the partition and its state summary.
     end_offset_lookups: BTreeMap<u64, (u64, TopicIdPartition, Summary)>,
@@ -68,7 +68,7 @@ impl GroupStates {
             let of = SharePartition::new(&task.group, partition.topic_id, partition.partition);
             self.send_request(gather, *partition, of, *operation, now, out);
         }
-        let collector = Gather {
+        let collector = ResultCollector {
             shard: task.shard,
             task_id: task.id,
             missing: task.partitions.len(),
@@ -119,7 +119,7 @@ impl GroupStates {
                 };
                 request_state::<DeleteShareGroupStateRequest>(of, data, until, callback, out);
             }
-            StateOperation::Look => {
+            StateOperation::ReadProgress => {
                 let data = look::PartitionData {
                     partition: of.partition,
                     leader_epoch: -1,
@@ -199,7 +199,7 @@ impl GroupStates {
         let (tag, to) = (self.tags.take(), PeerAddress::Broker(leader));
         self.end_offset_lookups.insert(tag, lookup);
         let deadline = now.mono + END_OFFSET_TIMEOUT;
-        let (lane, requester) = (Lane::ShareState, Requester::SHARE_END_OFFSETS);
+        let (lane, requester) = (PeerChannel::ShareState, Requester::SHARE_END_OFFSETS);
         out.call(PeerCall::new(to, lane, request, deadline, requester, tag));
         None
     }

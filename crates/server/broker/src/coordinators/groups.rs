@@ -25,11 +25,11 @@ use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::events::coordinators::{self, RespondTo, DispatcherOf, GroupsRequester, GroupsEvent, GroupsKind};
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::shards::{Sharded, prng_of};
-use crate::events::survey::{SeenGroups, SurveyEvent};
-use crate::view::remembered::Remembered;
+use crate::events::survey::{SampledGroups, SurveyEvent};
+use crate::view::remembered::MetadataMemo;
 use crate::view::{View, configs, topics};
 use crate::waiting::Waiting;
-use crate::waiting::parked::Cause;
+use crate::waiting::parked::WatchKey;
 
 /// One shard of the groups' mailbox.
 pub type Groups = Coordinator<GroupHooks>;
@@ -37,7 +37,7 @@ pub type Groups = Coordinator<GroupHooks>;
 /// The coordinator's view of the topics that exist.
 struct ImageTopics {
     view: Arc<View>,
-    streams: Remembered<Option<StreamsGroupSettings>>,
+    streams: MetadataMemo<Option<StreamsGroupSettings>>,
 }
 
 impl Topics for ImageTopics {
@@ -224,7 +224,7 @@ impl Groups {
                 config: config.clone(),
                 topics: Arc::new(ImageTopics {
                     view: broker.view.clone(),
-                    streams: Remembered::default(),
+                    streams: MetadataMemo::default(),
                 }),
             };
             let dispatcher = GroupCoordinator::new(shared, partitions.get(), prng_of(owner, &mut prng));
@@ -315,7 +315,7 @@ impl CoordinatorHooks for GroupHooks {
                 let names = names.into();
                 dispatcher.notify_all(&TopicsChanged { names, created }, now);
                 // This follows the elections, so that a waiting client finds an active coordinator.
-                self.waiting.happened(Cause::InternalTopic, out);
+                self.waiting.happened(WatchKey::InternalTopic, out);
             }
         }
     }
@@ -389,7 +389,7 @@ impl CoordinatorHooks for GroupHooks {
 }
 
 /// Adds the committed state of this mailbox's groups to a survey.
-fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, seen: &mut SeenGroups, now: Now) {
+fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, seen: &mut SampledGroups, now: Now) {
     let runtime = dispatcher.runtime();
     for shard in runtime.active() {
         if let Some((shard, committed)) = runtime.peek(shard) {
@@ -402,7 +402,7 @@ fn add_groups(dispatcher: &DispatcherOf<GroupsKind>, seen: &mut SeenGroups, now:
 /// Reports the groups of all mailboxes. If `shares` is true, share group progress follows.
 fn report(
     dispatcher: &mut DispatcherOf<GroupsKind>,
-    mut seen: Box<SeenGroups>,
+    mut seen: Box<SampledGroups>,
     shares: bool,
     now: Now,
     out: &mut Outbox,

@@ -9,7 +9,7 @@ use milena_replica::TransactionCheck;
 use crate::broker::Broker;
 use crate::coordinators::coordinator_log::CoordinatorLog;
 use crate::events::coordinators::{
-    self, RespondTo, CoordinatorEvent, DispatcherOf, Kind, Large, LogEvent,
+    self, RespondTo, CoordinatorEvent, DispatcherOf, Kind, LargeReply, LogEvent,
 };
 use crate::events::mailbox::{Mailbox, Action};
 use crate::events::reply::Outbox;
@@ -151,8 +151,8 @@ impl<D: CoordinatorHooks> Coordinator<D> {
                 },
                 Effect::LargeResponse { to, response } => match to {
                     RespondTo::Client(to, filters) => {
-                        let large = Large { to, filters, response };
-                        out.actions.push(Action::Large(Box::new(large)));
+                        let large = LargeReply { to, filters, response };
+                        out.actions.push(Action::LargeReply(Box::new(large)));
                     }
                     RespondTo::Other(requester) => hooks.on_response(requester, response.make(), now, out),
                 },
@@ -209,7 +209,7 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
         match event {
             CoordinatorEvent::Request(request) => request.dispatch(&mut self.dispatcher, now),
             CoordinatorEvent::Log(event) => self.log_event(event, now, out),
-            CoordinatorEvent::Own(event) => self.hooks.on_event(event, &mut self.dispatcher, now, out),
+            CoordinatorEvent::Specific(event) => self.hooks.on_event(event, &mut self.dispatcher, now, out),
             CoordinatorEvent::Stop => self.stopped = true,
         }
         self.carry_out(now, out);
@@ -236,7 +236,7 @@ impl<D: CoordinatorHooks> Mailbox for Coordinator<D> {
                 event,
                 LogEvent::Appended { .. } | LogEvent::HighWatermark { .. }
             ),
-            CoordinatorEvent::Own(event) => D::is_quick(event),
+            CoordinatorEvent::Specific(event) => D::is_quick(event),
             CoordinatorEvent::Stop => false,
         }
     }

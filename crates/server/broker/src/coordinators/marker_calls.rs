@@ -8,7 +8,7 @@ use milena_coordinator::Marker;
 use milena_protocol::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use milena_protocol::{Str, WriteTxnMarkersRequest};
 
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 
 /// The request timeout. It exceeds the time for which the remote broker waits for a marker to be replicated.
@@ -35,7 +35,7 @@ impl MarkerCalls {
         let request = markers_request(marker, &partitions);
         self.tag += 1;
         self.in_flight.insert(self.tag, (task, partitions));
-        let (to, lane) = (PeerAddress::Broker(leader), Lane::Markers);
+        let (to, lane) = (PeerAddress::Broker(leader), PeerChannel::Markers);
         let (deadline, requester) = (now + TIMEOUT, Requester::MARKERS);
         out.call(PeerCall::new(to, lane, request, deadline, requester, self.tag));
     }

@@ -13,7 +13,7 @@ use crate::events::coordinators::{Deferred, GroupsEvent, MarkerCallback, TxnEven
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::view::topics;
-use crate::waiting::parked::{Cause, Parked, Place};
+use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
 
 /// How long a marker waits for replication before the write fails.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,7 +70,7 @@ impl Deferred for WriteMarker {
                     until: appended.end,
                     requester,
                 };
-                let causes = vec![Cause::Partition(id)];
+                let causes = vec![WatchKey::Partition(id)];
                 let deadline = now.mono + REPLICATION_TIMEOUT;
                 broker.waiting.park(parked, None, causes, deadline, out);
             }
@@ -104,7 +104,7 @@ struct ParkedMarker {
 }
 
 impl Parked for ParkedMarker {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         let hosted = place.waiting.partitions.hosted(self.partition);
         let done = match hosted {
             Some(hosted) => hosted.partition.replicated(self.until, self.epoch),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, ErrorCode, Instant, Now};
 use milena_coordinator::{Request, RequestContext, Response, partition_for};
 
-use crate::events::coordinators::{RespondTo, DispatcherOf, OwnRequest, ResponseTo};
+use crate::events::coordinators::{RespondTo, DispatcherOf, InternalRequest, ResponseTo};
 use crate::events::peers::{PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::view::View;
@@ -18,7 +18,7 @@ use crate::view::View;
 const TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The requests of one API.
-pub(crate) struct OwnRequests<Q> {
+pub(crate) struct InternalRequests<Q> {
     view: Arc<View>,
     /// The coordinator's internal topic.
     topic: &'static str,
@@ -30,13 +30,13 @@ pub(crate) struct OwnRequests<Q> {
     again: Vec<(Instant, (Box<Q>, Instant))>,
 }
 
-impl<Q: OwnRequest> OwnRequests<Q> {
+impl<Q: InternalRequest> InternalRequests<Q> {
     pub(crate) fn new(
         view: Arc<View>,
         topic: &'static str,
         again_after: Duration,
-    ) -> OwnRequests<Q> {
-        OwnRequests {
+    ) -> InternalRequests<Q> {
+        InternalRequests {
             view,
             topic,
             again_after,
@@ -60,7 +60,7 @@ impl<Q: OwnRequest> OwnRequests<Q> {
             self.tag += 1;
             self.sent.insert(self.tag, (own, until));
             let (to, deadline) = (PeerAddress::Broker(other), now.mono + TIMEOUT);
-            let call = PeerCall::new(to, Q::LANE, request, deadline, Q::REQUESTER, self.tag);
+            let call = PeerCall::new(to, Q::CHANNEL, request, deadline, Q::REQUESTER, self.tag);
             return out.call(call);
         }
         let context = RequestContext::own(Q::VERSION);

@@ -24,7 +24,7 @@ use crate::view::{View, topics};
 /// The timeout for requests to other brokers.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The retry backoff for an unavailable coordinator.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum number of in-flight and queued calls. Further calls fail immediately.
 const CALLS_MAX: usize = 100_000;
 
@@ -106,7 +106,7 @@ impl ShareStateHooks {
         }
         let Some(leader) = self.coordinator_of(&*call, now, out) else {
             return if now.mono < until {
-                self.again.push((now.mono + AGAIN_AFTER, (call, until)))
+                self.again.push((now.mono + RETRY_BACKOFF, (call, until)))
             } else {
                 call.give_up(ErrorCode::CoordinatorNotAvailable, out)
             };
@@ -139,7 +139,7 @@ impl ShareStateHooks {
             return;
         };
         if let Some(call) = call.on_response(response, now.mono < until, out) {
-            self.again.push((now.mono + AGAIN_AFTER, (call, until)));
+            self.again.push((now.mono + RETRY_BACKOFF, (call, until)));
         }
     }
 
@@ -188,7 +188,7 @@ impl CoordinatorHooks for ShareStateHooks {
                 if let Some(callback) = self.calls.remove(&response.tag) {
                     return callback(response, out);
                 }
-                self.on_call_response(response.tag, StateResponse::There(response), now, out);
+                self.on_call_response(response.tag, StateResponse::Remote(response), now, out);
             }
             ShareStateEvent::TopicsDeleted(ids) => {
                 let deleted = TopicsRemoved(Arc::new(ids.into_iter().collect()));
@@ -198,7 +198,7 @@ impl CoordinatorHooks for ShareStateHooks {
     }
 
     fn on_response(&mut self, number: u64, response: Box<dyn Response>, now: Now, out: &mut Outbox) {
-        self.on_call_response(number, StateResponse::Here(response), now, out);
+        self.on_call_response(number, StateResponse::Local(response), now, out);
     }
 
     fn carry_out(

@@ -15,8 +15,8 @@ use crate::broker::Broker;
 use crate::coordinators::mailbox::{Coordinator, CoordinatorHooks, EffectOf};
 use crate::coordinators::marker_calls::MarkerCalls;
 use crate::coordinators::markers::{MarkerTask, WriteMarker};
-use crate::coordinators::own_requests::OwnRequests;
-use crate::events::coordinators::{DispatcherOf, ToCoordinator, TxnEvent, TxnKind};
+use crate::coordinators::own_requests::InternalRequests;
+use crate::events::coordinators::{DispatcherOf, CoordinatorRequest, TxnEvent, TxnKind};
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::survey::SurveyEvent;
@@ -65,7 +65,7 @@ impl Cluster for ImageCluster {
 }
 
 /// Markers that are being written.
-struct Task {
+struct MarkerWrite {
     markers: Markers,
     left: BTreeSet<TopicPartition>,
     /// Partitions with a marker request in flight.
@@ -78,12 +78,12 @@ struct Task {
 pub struct TxnHooks {
     broker: Broker,
     options: TransactionsOptions,
-    tasks: BTreeMap<u64, Task>,
+    tasks: BTreeMap<u64, MarkerWrite>,
     next_task: u64,
     /// InitProducerId requests that are waiting for a producer id.
-    starting: VecDeque<Box<dyn ToCoordinator<TxnKind>>>,
+    starting: VecDeque<Box<dyn CoordinatorRequest<TxnKind>>>,
     /// Transaction verification requests.
-    verifications: OwnRequests<VerificationRequest>,
+    verifications: InternalRequests<VerificationRequest>,
     /// Markers that other brokers write.
     calls: MarkerCalls,
 }
@@ -107,7 +107,7 @@ impl Transactions {
             tasks: BTreeMap::new(),
             next_task: 1,
             starting: VecDeque::new(),
-            verifications: OwnRequests::new(
+            verifications: InternalRequests::new(
                 broker.view.clone(),
                 topics::TRANSACTION_STATE,
                 options.verification_backoff,
@@ -129,14 +129,14 @@ impl TxnHooks {
 
     fn begin(&mut self, markers: Markers, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         // A reload can request the same markers again. The newer task replaces the older one.
-        let same = |task: &Task| {
+        let same = |task: &MarkerWrite| {
             task.markers.shard == markers.shard
                 && task.markers.transactional_id == markers.transactional_id
         };
         self.tasks.retain(|_, task| !same(task));
         let number = self.next_task;
         self.next_task += 1;
-        let task = Task {
+        let task = MarkerWrite {
             left: markers.partitions.clone(),
             in_flight: BTreeSet::new(),
             again: Instant::NEVER,
@@ -220,11 +220,11 @@ impl TxnHooks {
     }
 
     fn finish_if_done(&mut self, number: u64, dispatcher: &mut TxnDispatcher, now: Now) {
-        let done = |task: &Task| task.left.is_empty();
+        let done = |task: &MarkerWrite| task.left.is_empty();
         if !self.tasks.get(&number).is_some_and(done) {
             return;
         }
-        if let Some(Task { markers, .. }) = self.tasks.remove(&number) {
+        if let Some(MarkerWrite { markers, .. }) = self.tasks.remove(&number) {
             dispatcher.notify(markers.shard, MarkersWritten::from(&markers), now);
             // A producer that waits for the end of this transaction may begin the next.
             self.verifications.hurry(&markers.transactional_id, now);
@@ -232,7 +232,7 @@ impl TxnHooks {
     }
 
     fn send_again(&mut self, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
-        let due = |(_, task): &(&u64, &Task)| task.again <= now.mono;
+        let due = |(_, task): &(&u64, &MarkerWrite)| task.again <= now.mono;
         let due: Vec<u64> = self.tasks.iter().filter(due).map(|(n, _)| *n).collect();
         for number in due {
             self.send(number, now, out);
@@ -248,7 +248,7 @@ impl CoordinatorHooks for TxnHooks {
 
     fn on_event(&mut self, event: TxnEvent, dispatcher: &mut TxnDispatcher, now: Now, out: &mut Outbox) {
         match event {
-            TxnEvent::Start(request) => {
+            TxnEvent::InitProducerId(request) => {
                 let has_capacity = self.starting.len() < WAITING_MAX;
                 if has_capacity && !self.are_ids_at_hand(out) {
                     self.starting.push_back(request)
@@ -270,7 +270,7 @@ impl CoordinatorHooks for TxnHooks {
                 partition,
                 error,
             } => self.on_marker_result(task, &partition, error, dispatcher, now),
-            TxnEvent::Verified(response) => self.verifications.on_remote_response(response, now, out),
+            TxnEvent::VerificationResponse(response) => self.verifications.on_remote_response(response, now, out),
             TxnEvent::Survey => {
                 let runtime = dispatcher.runtime();
                 let shards = runtime.active().filter_map(|shard| runtime.peek(shard));
@@ -332,7 +332,7 @@ impl CoordinatorHooks for TxnHooks {
     fn is_quick(event: &TxnEvent) -> bool {
         matches!(
             event,
-            TxnEvent::Start(_) | TxnEvent::Verify(_) | TxnEvent::MarkerResult { .. }
+            TxnEvent::InitProducerId(_) | TxnEvent::Verify(_) | TxnEvent::MarkerResult { .. }
         )
     }
 }

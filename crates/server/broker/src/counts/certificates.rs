@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 /// A certificate and the listener that is configured with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShownCertificate {
+pub struct ListenerCertificate {
     pub listener: String,
     pub subject: String,
     /// The last second of validity, in seconds since the Unix epoch.
@@ -12,14 +12,14 @@ pub struct ShownCertificate {
 }
 
 #[derive(Debug, Default)]
-pub struct CertificateCounts(Mutex<Vec<ShownCertificate>>);
+pub struct CertificateCounts(Mutex<Vec<ListenerCertificate>>);
 
 impl CertificateCounts {
-    pub fn set(&self, all: Vec<ShownCertificate>) {
+    pub fn set(&self, all: Vec<ListenerCertificate>) {
         *self.0.lock().expect("no panic while held") = all;
     }
 
-    pub(crate) fn all(&self) -> Vec<ShownCertificate> {
+    pub(crate) fn all(&self) -> Vec<ListenerCertificate> {
         self.0.lock().expect("no panic while held").clone()
     }
 }

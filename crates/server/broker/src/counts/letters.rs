@@ -9,9 +9,9 @@ use milena_protocol::Str;
 const GROUPS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(crate) struct LetterCounts(Mutex<BTreeMap<Str, u64>>);
+pub(crate) struct DeadLetterCounts(Mutex<BTreeMap<Str, u64>>);
 
-impl LetterCounts {
+impl DeadLetterCounts {
     pub fn lost(&self, group: &Str, records: u64) {
         let mut all = self.0.lock().expect("no panic while held");
         let has_capacity = all.len() < GROUPS_MAX || all.contains_key(group);

@@ -8,7 +8,7 @@ use milena_base::Timestamp;
 
 /// A snapshot of connection and process statistics.
 #[derive(Clone, Debug, Default)]
-pub struct Machine {
+pub struct SystemStats {
     /// In the order of `listeners`.
     pub listeners: Vec<ListenerTraffic>,
     /// The same counters from about a minute ago, and their age. Empty if the baseline is the node's startup.
@@ -54,14 +54,14 @@ pub struct Process {
 }
 
 #[derive(Debug, Default)]
-pub struct MachineCounts(Mutex<Option<Arc<Machine>>>);
+pub struct SystemCounts(Mutex<Option<Arc<SystemStats>>>);
 
-impl MachineCounts {
-    pub fn set(&self, machine: Machine) {
+impl SystemCounts {
+    pub fn set(&self, machine: SystemStats) {
         *self.0.lock().expect("no panic while held") = Some(Arc::new(machine));
     }
 
-    pub(crate) fn get(&self) -> Option<Arc<Machine>> {
+    pub(crate) fn get(&self) -> Option<Arc<SystemStats>> {
         self.0.lock().expect("no panic while held").clone()
     }
 }

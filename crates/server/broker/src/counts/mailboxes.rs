@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_metrics::{Histogram, Recent};
+use milena_metrics::{Histogram, WindowedStat};
 
 #[derive(Debug, Default)]
 pub struct MailboxCounts {
     /// Event processing time in microseconds.
     pub(crate) events: Histogram,
     /// Seconds of work.
-    busy: Recent,
+    busy: WindowedStat,
 }
 
 impl MailboxCounts {

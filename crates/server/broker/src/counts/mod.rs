@@ -25,8 +25,8 @@ use cleaner::CleanerCounts;
 use disks::DiskCounts;
 use elections::ElectionCounts;
 use isr::IsrCounts;
-use letters::LetterCounts;
-use machine::MachineCounts;
+use letters::DeadLetterCounts;
+use machine::SystemCounts;
 use mailboxes::MailboxCounts;
 use quorum::{ChannelCounts, QuorumCounts};
 use requests::RequestCounts;
@@ -45,10 +45,10 @@ pub struct Counts {
     pub certificates: CertificateCounts,
     pub(crate) disks: DiskCounts,
     pub(crate) elections: ElectionCounts,
-    pub(crate) letters: LetterCounts,
+    pub(crate) letters: DeadLetterCounts,
     pub(crate) quorum: QuorumCounts,
     pub(crate) cleaner: CleanerCounts,
-    pub machine: MachineCounts,
+    pub machine: SystemCounts,
     pub(crate) quorum_mailbox: MailboxCounts,
     pub(crate) metadata_mailbox: MailboxCounts,
     pub(crate) shares: ShareCounts,

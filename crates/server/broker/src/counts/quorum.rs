@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use milena_base::Instant;
-use milena_metrics::{Counter, Gauge, Recent};
+use milena_metrics::{Counter, Gauge, WindowedStat};
 
 /// Kafka's names of a replica's roles.
 pub(crate) const ROLES: [&str; 9] = [
@@ -34,11 +34,11 @@ pub(crate) struct QuorumCounts {
     pub observers: Gauge,
     pub changes_voters: Gauge,
     /// Records that this replica appended as leader, and those that it copied.
-    pub appended: Recent,
-    pub fetched: Recent,
+    pub appended: WindowedStat,
+    pub fetched: WindowedStat,
     /// Commit latency, and the latency of elections that this node started and won, in milliseconds.
-    pub commits: Recent,
-    pub elections: Recent,
+    pub commits: WindowedStat,
+    pub elections: WindowedStat,
     /// When the last committed record was written, in milliseconds since 1970.
     pub committed_at: Gauge,
     /// How often this node has learned of a new active controller.

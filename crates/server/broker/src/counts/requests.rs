@@ -12,9 +12,9 @@ use milena_metrics::{Counter, Histogram};
 use milena_protocol::{ApiKey, ErrorCounts};
 
 /// Each stripe times this many initial requests of an API.
-const ALL_TIMED: u64 = 250;
+const INITIAL_TIMED: u64 = 250;
 /// After that, one in this many requests is timed.
-const ONE_OF: u64 = 8;
+const SAMPLE_EVERY: u64 = 8;
 /// Connections are spread over stripes to reduce contention between cores.
 const STRIPES: usize = 4;
 /// An upper bound on the number of versions of any API.
@@ -89,7 +89,7 @@ pub(crate) struct Times {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct OfKind {
+pub(crate) struct KindCounts {
     stripes: [Stripe; STRIPES],
     errors: Mutex<BTreeMap<i16, u64>>,
     pub times: Times,
@@ -98,7 +98,7 @@ pub(crate) struct OfKind {
 /// Request metrics by request kind.
 #[derive(Debug)]
 pub struct RequestCounts {
-    kinds: [OnceLock<Box<OfKind>>; KINDS],
+    kinds: [OnceLock<Box<KindCounts>>; KINDS],
     /// Nanoseconds spent handling client requests, extrapolated from the timed ones.
     busy: Counter,
 }
@@ -121,7 +121,7 @@ fn known(version: i16) -> usize {
 }
 
 impl RequestCounts {
-    fn of(&self, index: usize) -> &OfKind {
+    fn of(&self, index: usize) -> &KindCounts {
         self.kinds[index].get_or_init(Box::default)
     }
 
@@ -137,8 +137,8 @@ impl RequestCounts {
             api => count(api.code() as usize),
         };
         match before {
-            ..ALL_TIMED => Some(1),
-            _ => before.is_multiple_of(ONE_OF).then_some(ONE_OF),
+            ..INITIAL_TIMED => Some(1),
+            _ => before.is_multiple_of(SAMPLE_EVERY).then_some(SAMPLE_EVERY),
         }
     }
 
@@ -178,7 +178,7 @@ impl RequestCounts {
     }
 
     /// The request kinds seen so far, by their Kafka names.
-    pub(crate) fn all(&self) -> Vec<(&'static str, &OfKind)> {
+    pub(crate) fn all(&self) -> Vec<(&'static str, &KindCounts)> {
         let apis = ApiKey::ALL.iter();
         let apis = apis.map(|api| (api.name(), api.code() as usize));
         let fetches = [
@@ -191,9 +191,9 @@ impl RequestCounts {
     }
 
     /// Request counts by version. The Fetch total includes both consumer and follower fetches.
-    pub(crate) fn versions(&self, name: &str, kind: &OfKind) -> Vec<(i32, u64)> {
+    pub(crate) fn versions(&self, name: &str, kind: &KindCounts) -> Vec<(i32, u64)> {
         let fetches = [CONSUMER_FETCH, FOLLOWER_FETCH];
-        let parts: Vec<&OfKind> = if name == ApiKey::Fetch.name() {
+        let parts: Vec<&KindCounts> = if name == ApiKey::Fetch.name() {
             fetches
                 .iter()
                 .filter_map(|index| self.kinds[*index].get())
@@ -211,7 +211,7 @@ impl RequestCounts {
     }
 }
 
-impl OfKind {
+impl KindCounts {
     fn stripe(&self, connection: u64) -> &Stripe {
         &self.stripes[connection as usize % STRIPES]
     }
@@ -250,7 +250,7 @@ impl Times {
 
 /// Times one request. The connection's owner records each stage.
 #[derive(Clone, Copy, Debug)]
-pub struct Timing {
+pub struct RequestTimer {
     pub kind: RequestKind,
     /// See [`RequestCounts::weight_of_next`].
     pub weight: u64,
@@ -265,7 +265,7 @@ pub struct Timing {
     pub taken: Option<Instant>,
 }
 
-impl Timing {
+impl RequestTimer {
     /// Finishes timing after the response has been sent.
     pub fn end(&self, now: Instant) -> RequestTimings {
         let taken = self.taken.unwrap_or(now);
@@ -327,6 +327,6 @@ mod tests {
             weight
         });
         let total: u64 = weights.sum();
-        assert!(total.abs_diff(requests) < ONE_OF, "{total}");
+        assert!(total.abs_diff(requests) < SAMPLE_EVERY, "{total}");
     }
 }

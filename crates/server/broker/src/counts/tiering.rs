@@ -15,7 +15,7 @@ const THROTTLE_WINDOW: Duration = Duration::from_secs(60);
 
 /// The state of a tiered partition that this broker leads, or whose deleted topic it cleans up.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Tiers {
+pub(crate) struct TierStats {
     /// The bytes of finished segments, and the number of segments in any state.
     pub remote: Backlog,
     pub copy_lag: Backlog,
@@ -75,7 +75,7 @@ impl Health {
 
 /// Recent waits for the copy quota.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Throttled {
+pub(crate) struct ThrottleStats {
     since: Instant,
     pub count: u32,
     pub total: Duration,
@@ -84,7 +84,7 @@ pub(crate) struct Throttled {
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    pub partitions: BTreeMap<TopicIdPartition, (Arc<str>, Tiers)>,
+    pub partitions: BTreeMap<TopicIdPartition, (Arc<str>, TierStats)>,
     pub total: Traffic,
     pub topics: BTreeMap<Arc<str>, Traffic>,
     pub health: Health,
@@ -94,7 +94,7 @@ pub(crate) struct State {
     pub idle_ratio: f64,
     /// The last segment that a read did not find in the store.
     pub suspect: Option<SegmentMetadata>,
-    throttled: Throttled,
+    throttled: ThrottleStats,
 }
 
 impl State {
@@ -103,13 +103,13 @@ impl State {
         add(self.topics.entry(topic.clone()).or_default());
     }
 
-    pub fn throttled(&self, now: Instant) -> Throttled {
+    pub fn throttled(&self, now: Instant) -> ThrottleStats {
         if now.since(self.throttled.since) < THROTTLE_WINDOW {
             return self.throttled;
         }
-        Throttled {
+        ThrottleStats {
             since: now,
-            ..Throttled::default()
+            ..ThrottleStats::default()
         }
     }
 
@@ -133,7 +133,7 @@ impl TieringCounts {
         self.lock().health.clone()
     }
 
-    pub fn partition(&self, id: TopicIdPartition) -> Option<Tiers> {
+    pub fn partition(&self, id: TopicIdPartition) -> Option<TierStats> {
         self.lock().partitions.get(&id).map(|(_, tiers)| *tiers)
     }
 }

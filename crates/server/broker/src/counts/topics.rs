@@ -13,7 +13,7 @@ const STRIPES: usize = 4;
 
 /// Errors that Kafka does not count as failed produce or fetch requests, because the client reroutes or changes its
 /// request.
-const ORDINARY: &[ErrorCode] = &[
+const UNCOUNTED_ERRORS: &[ErrorCode] = &[
     ErrorCode::UnknownTopicOrPartition,
     ErrorCode::NotLeaderOrFollower,
     ErrorCode::FencedLeaderEpoch,
@@ -90,13 +90,13 @@ impl Traffic {
         ) {
             self.bytes_rejected.add(bytes as u64);
         }
-        if !ORDINARY.contains(&code) {
+        if !UNCOUNTED_ERRORS.contains(&code) {
             self.failed_produces.one();
         }
     }
 
     pub fn not_fetched(&self, code: ErrorCode) {
-        if !ORDINARY.contains(&code) {
+        if !UNCOUNTED_ERRORS.contains(&code) {
             self.failed_fetches.one();
         }
     }
@@ -143,12 +143,12 @@ impl Drop for Topic {
 
 /// A partition's handle to its topic's counters.
 #[derive(Clone)]
-pub struct OfPartition {
+pub struct PartitionTraffic {
     topic: Arc<Topic>,
     stripe: usize,
 }
 
-impl Deref for OfPartition {
+impl Deref for PartitionTraffic {
     type Target = Traffic;
 
     fn deref(&self) -> &Traffic {
@@ -156,7 +156,7 @@ impl Deref for OfPartition {
     }
 }
 
-impl fmt::Debug for OfPartition {
+impl fmt::Debug for PartitionTraffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&**self, f)
     }
@@ -171,7 +171,7 @@ pub struct TopicCounts {
 
 impl TopicCounts {
     /// Returns the counters for a partition to use while it is hosted here.
-    pub fn of(&self, topic: &str, partition: i32) -> OfPartition {
+    pub fn of(&self, topic: &str, partition: i32) -> PartitionTraffic {
         let mut here = self.shared.here.lock().expect("no panic while held");
         let known = here.get(topic).and_then(Weak::upgrade);
         let topic = known.unwrap_or_else(|| {
@@ -183,7 +183,7 @@ impl TopicCounts {
             here.insert(new.name.clone(), Arc::downgrade(&new));
             new
         });
-        OfPartition {
+        PartitionTraffic {
             topic,
             stripe: partition as usize % STRIPES,
         }

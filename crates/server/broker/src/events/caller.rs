@@ -10,14 +10,14 @@ pub use milena_auth::{Authorizer, Operation, Resource};
 use milena_base::{ErrorCode, Now};
 use milena_connection::Incoming;
 use milena_coordinator::TopicAuthorizer;
-use milena_protocol::{ApiKey, Message, Refuse, Str};
+use milena_protocol::{ApiKey, Message, ErrorResponse, Str};
 
 use super::reply::{ConnectionId, Outbox, Reply, ReplyTo};
 use crate::stripes::StripedArc;
 
 /// The client side of a connection, as seen by the I/O layer.
 #[derive(Clone, Debug)]
-pub struct ClientEnd {
+pub struct ClientConnection {
     pub connection: ConnectionId,
     pub host: IpAddr,
     pub port: u16,
@@ -54,7 +54,7 @@ pub struct Caller {
 
 impl Caller {
     /// Creates a caller without an authorizer, which is allowed every operation.
-    pub(crate) fn new(from: &ClientEnd, incoming: &Incoming, now: Now) -> Caller {
+    pub(crate) fn new(from: &ClientConnection, incoming: &Incoming, now: Now) -> Caller {
         let is_about_session = matches!(
             incoming.api,
             ApiKey::ApiVersions
@@ -171,7 +171,7 @@ impl Caller {
     }
 
     /// Refuses the whole request.
-    pub(crate) fn refuse<R: Refuse>(&self, request: &R, code: ErrorCode) -> Reply {
+    pub(crate) fn refuse<R: ErrorResponse>(&self, request: &R, code: ErrorCode) -> Reply {
         self.respond(&request.refusal(code))
     }
 
@@ -210,12 +210,12 @@ impl TopicAuthorizer for Caller {
 /// The placeholder returned if the client did not request its authorized operations.
 pub(crate) const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 
-type Amend = Box<dyn FnOnce(&mut dyn Any, &mut Outbox) + Send + Sync>;
+type ResponseFilter = Box<dyn FnOnce(&mut dyn Any, &mut Outbox) + Send + Sync>;
 
 /// Changes applied to a mailbox's response before it is sent. They add errors for rejected resources and remove
 /// resources that the client may not see.
 #[derive(Default)]
-pub struct ResponseFilters(Vec<Amend>);
+pub struct ResponseFilters(Vec<ResponseFilter>);
 
 impl fmt::Debug for ResponseFilters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -9,7 +9,7 @@ use milena_connection::call;
 use milena_controller::{ControllerResponse, ControllerRequest, RequestContext};
 use milena_metadata::Image;
 use milena_protocol::{
-    ApiKey, EncodeError, FetchRequest, FetchResponse, Message, Refuse, RequestHeader, Str, Writer,
+    ApiKey, EncodeError, FetchRequest, FetchResponse, Message, ErrorResponse, RequestHeader, Str, Writer,
 };
 use milena_raft::RaftRequest;
 
@@ -29,14 +29,14 @@ pub enum RequiredAcls {
     Cluster(Operation),
     /// A permission for each resource in the request. Unauthorized resources are removed from the request and get an
     /// error in the response.
-    Each(fn(&Caller, &Image, &mut ControllerRequest, &mut ResponseFilters)),
+    PerResource(fn(&Caller, &Image, &mut ControllerRequest, &mut ResponseFilters)),
 }
 
 impl fmt::Debug for RequiredAcls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RequiredAcls::Cluster(operation) => write!(f, "{operation:?} on the cluster"),
-            RequiredAcls::Each(_) => f.write_str("a right for each"),
+            RequiredAcls::PerResource(_) => f.write_str("a right for each"),
         }
     }
 }
@@ -140,7 +140,7 @@ impl ControllerCall {
             (Some(RequiredAcls::Cluster(operation)), _) => {
                 client.caller.need(operation, Resource::Cluster)
             }
-            (Some(RequiredAcls::Each(look)), QuorumRequest::Controller(request, _)) => {
+            (Some(RequiredAcls::PerResource(look)), QuorumRequest::Controller(request, _)) => {
                 look(&client.caller, image, request, &mut client.filters);
                 Ok(())
             }

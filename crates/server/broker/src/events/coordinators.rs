@@ -12,9 +12,9 @@ use milena_replica::TransactionCheck;
 use milena_txn::TxnShard;
 
 use super::caller::{ResponseFilters, ClientRequest};
-use super::peers::{Requester, Lane, PeerResponse};
+use super::peers::{Requester, PeerChannel, PeerResponse};
 use super::reply::{Outbox, ReplyTo};
-use super::survey::SeenGroups;
+use super::survey::SampledGroups;
 use super::verification::VerificationRequest;
 
 /// The types that distinguish one kind of coordinator's events.
@@ -40,18 +40,18 @@ pub enum RespondTo<A> {
 /// An event for the group, transaction or share coordinator.
 #[derive(Debug)]
 pub enum CoordinatorEvent<K: Kind> {
-    Request(Box<dyn ToCoordinator<K>>),
+    Request(Box<dyn CoordinatorRequest<K>>),
     Log(LogEvent),
-    Own(K::Event),
+    Specific(K::Event),
     Stop,
 }
 
 /// A request from this broker to a local or remote coordinator, on which a client request depends.
-pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
+pub trait InternalRequest: fmt::Debug + Send + Sized + 'static {
     /// The requester is the request itself, with its retry deadline.
     type Kind: Kind<Requester = (Box<Self>, Instant)>;
     type Request: Request + milena_coordinator::Request<<Self::Kind as Kind>::Shard>;
-    const LANE: Lane;
+    const CHANNEL: PeerChannel;
     const REQUESTER: Requester;
     /// The API version used with the local coordinator.
     const VERSION: i16;
@@ -67,10 +67,10 @@ pub trait OwnRequest: fmt::Debug + Send + Sized + 'static {
     fn on_response(self, response: Result<ResponseTo<Self>, ErrorCode>, out: &mut Outbox);
 }
 
-pub type ResponseTo<Q> = <<Q as OwnRequest>::Request as Request>::Response;
+pub type ResponseTo<Q> = <<Q as InternalRequest>::Request as Request>::Response;
 
 /// A [`ClientRequest`] of any API, addressed to its coordinator.
-pub trait ToCoordinator<K: Kind>: fmt::Debug + Send {
+pub trait CoordinatorRequest<K: Kind>: fmt::Debug + Send {
     fn dispatch(self: Box<Self>, dispatcher: &mut DispatcherOf<K>, now: Now);
 
     fn is_quick(&self) -> bool;
@@ -164,7 +164,7 @@ pub enum GroupsEvent {
     Survey {
         shares: bool,
         mailbox: usize,
-        seen: Box<SeenGroups>,
+        seen: Box<SampledGroups>,
     },
     /// A part of a request that another mailbox of the group coordinator received, or its result.
     Handoff(Handoff<GroupShard>),
@@ -198,7 +198,7 @@ impl Kind for TxnKind {
 #[derive(Debug)]
 pub enum TxnEvent {
     /// InitProducerId with a transactional id: the producer may need a producer id.
-    Start(Box<dyn ToCoordinator<TxnKind>>),
+    InitProducerId(Box<dyn CoordinatorRequest<TxnKind>>),
     /// Verifies that a producer may write.
     Verify(Box<VerificationRequest>),
     /// The controller granted producer ids, or refused them.
@@ -210,7 +210,7 @@ pub enum TxnEvent {
         error: ErrorCode,
     },
     /// The result of a verification request to another broker.
-    Verified(PeerResponse),
+    VerificationResponse(PeerResponse),
     /// The result of a WriteTxnMarkers request to another broker.
     MarkersResponse(PeerResponse),
     /// Requests a report of all transactions.
@@ -220,13 +220,13 @@ pub enum TxnEvent {
 /// A response that may contain all groups or offsets of a coordinator. It is built on the `aside` thread so that it
 /// does not delay heartbeats.
 #[derive(Debug)]
-pub struct Large {
+pub struct LargeReply {
     pub(crate) to: ReplyTo,
     pub(crate) filters: ResponseFilters,
     pub(crate) response: LargeResponse,
 }
 
-impl Large {
+impl LargeReply {
     pub fn send(self, out: &mut Outbox) {
         respond(self.to, self.filters, self.response.make(), out);
     }

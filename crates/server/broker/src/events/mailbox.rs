@@ -3,7 +3,7 @@
 
 use milena_base::{Instant, Now};
 
-use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, Large, TxnEvent};
+use super::coordinators::{CoordinatorEvent, Deferred, GroupsEvent, LargeReply, TxnEvent};
 use super::metadata::{QuorumEvent, ToControllerEvent};
 use super::peers::{Requester, PeerCall};
 use super::replication::{CatchUpEvent, FollowersEvent};
@@ -46,7 +46,7 @@ macro_rules! actions {
             /// Work that the thread that stepped the mailbox carries out.
             Deferred(Box<dyn Deferred>),
             /// A response that is expensive to build.
-            Large(Box<Large>),
+            LargeReply(Box<LargeReply>),
             /// A request to another node; see [`crate::events::peers`].
             Call(Box<PeerCall>),
             /// Work that waits for the object store.
@@ -58,7 +58,7 @@ macro_rules! actions {
             /// The broker is unfenced.
             Unfenced,
             /// The controller approved the broker's controlled shutdown.
-            Left,
+            ShutdownApproved,
             /// The node must halt immediately.
             Halt(String),
         }
@@ -74,19 +74,19 @@ crate::mailboxes::each_mailbox!(actions);
 
 impl From<GroupsEvent> for Action {
     fn from(event: GroupsEvent) -> Action {
-        Action::Groups(CoordinatorEvent::Own(event))
+        Action::Groups(CoordinatorEvent::Specific(event))
     }
 }
 
 impl From<TxnEvent> for Action {
     fn from(event: TxnEvent) -> Action {
-        Action::Transactions(CoordinatorEvent::Own(event))
+        Action::Transactions(CoordinatorEvent::Specific(event))
     }
 }
 
 impl From<ShareStateEvent> for Action {
     fn from(event: ShareStateEvent) -> Action {
-        Action::ShareState(CoordinatorEvent::Own(event))
+        Action::ShareState(CoordinatorEvent::Specific(event))
     }
 }
 
@@ -106,7 +106,7 @@ impl Requester {
     });
     /// The transaction coordinator, for verification requests to other coordinators.
     pub const VERIFICATION: Requester =
-        Requester::new("Verification", |response| TxnEvent::Verified(response).into());
+        Requester::new("Verification", |response| TxnEvent::VerificationResponse(response).into());
     /// The transaction coordinator, for the markers of its own transactions.
     pub const MARKERS: Requester =
         Requester::new("Markers", |response| TxnEvent::MarkersResponse(response).into());

@@ -18,7 +18,7 @@ pub enum QuorumEvent {
     /// The result of a request to another voter.
     Response(PeerResponse),
     /// A connection on a controller listener was closed.
-    HungUp(ConnectionId),
+    Disconnected(ConnectionId),
     /// The publisher's view at an offset, for a snapshot.
     SnapshotImage(Box<Image>),
     /// Whether the snapshot is complete on the disk.
@@ -45,9 +45,9 @@ pub enum MetadataEvent {
     /// Responses to requests whose records were delivered earlier. They are sent once those records are published.
     Responses(Vec<(ReplyTo, Reply)>),
     /// A lazily opened log failed to open on first access.
-    NotOpened(TopicIdPartition),
+    OpenFailed(TopicIdPartition),
     /// A snapshot is due: the publisher hands over its image.
-    WantSnapshot,
+    SnapshotDue,
     Stop,
 }
 
@@ -70,17 +70,17 @@ pub enum LifecycleEvent {
     },
     /// The disk lost records after a clean shutdown. The broker's registration claims that its logs are complete, so it
     /// registers again as a new incarnation without that claim. Precedes `LogsLoaded`.
-    LogsLackRecords(Uuid),
+    RecordsLost(Uuid),
     /// Every log is open or can be, and every coordinator can be elected.
     LogsLoaded,
     /// A log directory failed. Its replicas are offline until the next restart (KIP-858).
     DirectoryFailed(Uuid),
     /// True if all log directories are unresponsive, so that other brokers should lead. False once one responds again.
-    GivesWay(bool),
+    DisksStalled(bool),
     /// Starts a controlled shutdown: hand over leadership, then stop.
     Stop,
     /// The node is stopping, and no more requests are sent.
-    Ended,
+    Terminate,
 }
 
 /// The node whose controller is active.

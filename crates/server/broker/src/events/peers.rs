@@ -3,7 +3,7 @@
 //! A mailbox posts a [`PeerCall`] ([`crate::Outbox::call`]) and receives exactly one [`PeerResponse`] event with the same
 //! tag, no later than the call's deadline. It holds the response or the reason for the failure.
 //!
-//! Calls to one node in one [`Lane`] share a connection. They arrive in order and may be pipelined, and a slow call
+//! Calls to one node in one [`PeerChannel`] share a connection. They arrive in order and may be pipelined, and a slow call
 //! delays only later calls in its lane. Each connection is a [`milena_connection::Link`], which documents the
 //! guarantees. The I/O layer (`node`, or a simulator) provides the socket.
 
@@ -22,16 +22,16 @@ const CALLS_MAX: usize = 1000;
 /// The maximum response size. Fetch responses are instead bounded by their `max_bytes` plus one batch.
 const RESPONSE_BYTES_MAX: usize = 100 << 20;
 /// The timeout for connecting, and separately for version negotiation.
-const STEP_MAX: Duration = Duration::from_secs(10);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The bounds of the exponential reconnect backoff.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// An unused connection is closed after this long, before the peer does it (`connections.max.idle.ms` is 10 minutes).
-const UNUSED_MAX: Duration = Duration::from_secs(540);
+const IDLE_MAX: Duration = Duration::from_secs(540);
 
 /// A class of requests. Each lane has a separate connection to each node, so lanes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Lane {
+pub enum PeerChannel {
     /// Votes, fetches and snapshots of the metadata log.
     Quorum,
     /// Liveness probes of silent brokers.
@@ -62,22 +62,22 @@ pub enum Lane {
     RemoteMetadata,
 }
 
-impl Lane {
+impl PeerChannel {
     /// The client id used in this lane, which follows Kafka's naming.
     pub fn client_id(self, node: BrokerId) -> String {
         match self {
-            Lane::Quorum => format!("raft-client-{node}"),
-            Lane::Probe | Lane::LogEnds | Lane::Heartbeat | Lane::Controller | Lane::Forwarding => {
+            PeerChannel::Quorum => format!("raft-client-{node}"),
+            PeerChannel::Probe | PeerChannel::LogEnds | PeerChannel::Heartbeat | PeerChannel::Controller | PeerChannel::Forwarding => {
                 node.to_string()
             }
-            Lane::Fetch(fetcher) => format!("broker-{node}-fetcher-{fetcher}"),
-            Lane::CatchUp(fetcher) => format!("broker-{node}-catch-up-{fetcher}"),
-            Lane::Markers => format!("broker-{node}-txn-marker-sender"),
-            Lane::Verification => format!("broker-{node}-add-partitions-to-txn"),
-            Lane::ShareState => format!("broker-{node}-share-state"),
-            Lane::Survey => format!("broker-{node}-survey"),
-            Lane::RemoteMetadataFetch => format!("__remote_log_metadata_client_{node}_consumer"),
-            Lane::RemoteMetadata => format!("__remote_log_metadata_client_{node}_producer"),
+            PeerChannel::Fetch(fetcher) => format!("broker-{node}-fetcher-{fetcher}"),
+            PeerChannel::CatchUp(fetcher) => format!("broker-{node}-catch-up-{fetcher}"),
+            PeerChannel::Markers => format!("broker-{node}-txn-marker-sender"),
+            PeerChannel::Verification => format!("broker-{node}-add-partitions-to-txn"),
+            PeerChannel::ShareState => format!("broker-{node}-share-state"),
+            PeerChannel::Survey => format!("broker-{node}-survey"),
+            PeerChannel::RemoteMetadataFetch => format!("__remote_log_metadata_client_{node}_consumer"),
+            PeerChannel::RemoteMetadata => format!("__remote_log_metadata_client_{node}_producer"),
         }
     }
 
@@ -85,24 +85,24 @@ impl Lane {
     pub fn leads_to_controllers(self) -> bool {
         matches!(
             self,
-            Lane::Quorum | Lane::Heartbeat | Lane::Controller | Lane::Forwarding
+            PeerChannel::Quorum | PeerChannel::Heartbeat | PeerChannel::Controller | PeerChannel::Forwarding
         )
     }
 
     /// How a connection in this lane behaves.
     pub fn link_options(self, client_id: String) -> LinkOptions {
         let response_bytes_max = match self {
-            Lane::Fetch(_) | Lane::CatchUp(_) | Lane::Quorum => i32::MAX as usize,
+            PeerChannel::Fetch(_) | PeerChannel::CatchUp(_) | PeerChannel::Quorum => i32::MAX as usize,
             _ => RESPONSE_BYTES_MAX,
         };
         LinkOptions {
             client_id: Some(client_id.into()),
             response_bytes_max,
             calls_max: CALLS_MAX,
-            step_max: STEP_MAX,
-            pause_min: PAUSE_MIN,
-            pause_max: PAUSE_MAX,
-            unused_max: UNUSED_MAX,
+            step_max: SETUP_TIMEOUT,
+            pause_min: BACKOFF_MIN,
+            pause_max: BACKOFF_MAX,
+            unused_max: IDLE_MAX,
         }
     }
 }
@@ -112,7 +112,7 @@ impl Lane {
 pub enum PeerAddress {
     /// A registered broker, by its listener of the name `inter.broker.listener.name` in the published metadata.
     Broker(BrokerId),
-    At {
+    Endpoint {
         host: String,
         port: u16,
     },
@@ -141,7 +141,7 @@ impl fmt::Debug for Requester {
 #[derive(Debug)]
 pub struct PeerCall {
     pub to: PeerAddress,
-    pub lane: Lane,
+    pub lane: PeerChannel,
     pub request: Box<dyn PeerRequest>,
     /// The highest version to use, as allowed by the finalized features. `i16::MAX` leaves it to version negotiation.
     pub version_max: i16,
@@ -155,7 +155,7 @@ pub struct PeerCall {
 impl PeerCall {
     pub fn new(
         to: PeerAddress,
-        lane: Lane,
+        lane: PeerChannel,
         request: impl Request,
         deadline: Instant,
         requester: Requester,

@@ -10,7 +10,7 @@ pub type Leader = (BrokerId, Epoch);
 
 /// The metadata of a partition that this broker may follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Following {
+pub struct FollowerAssignment {
     pub id: TopicIdPartition,
     /// The leader to fetch from and its epoch, or `None` to stop fetching.
     pub leader: Option<Leader>,
@@ -22,7 +22,7 @@ pub struct Following {
 #[derive(Debug)]
 pub enum FollowersEvent {
     /// Committed metadata changed these partitions. Their roles are already updated.
-    Assigned(Vec<Following>),
+    Assigned(Vec<FollowerAssignment>),
     /// These have reached the high watermark of the leader of that epoch.
     CaughtUp(Vec<(TopicIdPartition, Epoch)>),
     /// The node's configuration changed.
@@ -45,7 +45,7 @@ pub enum CatchUpEvent {
 #[derive(Debug)]
 pub enum InSyncEvent {
     /// A follower has caught up, or a leader must report that it has recovered.
-    Look(TopicIdPartition),
+    Check(TopicIdPartition),
     /// The response to the AlterPartition request with this number.
     Response(u64, Box<AlterPartitionResponse>),
     Stop,

@@ -30,12 +30,12 @@ pub struct ReplyTo {
     /// How long the client is throttled after the response.
     pub throttle_time_ms: i32,
     /// Set if the request arrived in an Envelope, in which case the response is wrapped in one.
-    pub envelope: Option<Enveloped>,
+    pub envelope: Option<EnvelopeHeader>,
 }
 
 /// The version and correlation id of the Envelope around a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Enveloped {
+pub struct EnvelopeHeader {
     pub version: i16,
     pub correlation_id: i32,
 }
@@ -103,7 +103,7 @@ impl ReplyTo {
     }
 }
 
-impl Enveloped {
+impl EnvelopeHeader {
     fn wrap(self, inner: &Frame) -> Reply {
         let mut bytes = BytesMut::with_capacity(inner.wire_length());
         for part in &inner.parts {
@@ -174,7 +174,7 @@ mod tests {
     use milena_protocol::{FindCoordinatorResponse, HeartbeatRequest, HeartbeatResponse};
 
     use super::*;
-    use crate::events::caller::{Caller, ClientEnd};
+    use crate::events::caller::{Caller, ClientConnection};
 
     fn caller() -> Caller {
         let incoming = Incoming {
@@ -187,7 +187,7 @@ mod tests {
             body: Bytes::new(),
         };
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let client = ClientEnd {
+        let client = ClientConnection {
             connection: ConnectionId(1),
             host,
             port: 0,

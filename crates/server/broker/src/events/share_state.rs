@@ -10,7 +10,7 @@ use milena_protocol::Request;
 use milena_share::{SharePartition, ShareShard, StateRequest};
 
 use super::coordinators::{RespondTo, DispatcherOf, Kind};
-use super::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use super::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
 use super::reply::Outbox;
 
 /// The share coordinator.
@@ -30,7 +30,7 @@ pub enum ShareStateEvent {
     /// A request from this broker about a share partition, and its retry deadline.
     Request(Box<dyn StateCall>, Instant),
     /// Any other request to another broker, with a callback for the response.
-    Call(OwnCall),
+    Call(BrokerCall),
     /// The result of a request to another broker.
     Response(PeerResponse),
     TopicsDeleted(Vec<Uuid>),
@@ -38,8 +38,8 @@ pub enum ShareStateEvent {
 
 /// A response from a local or remote coordinator.
 pub enum StateResponse {
-    Here(Box<dyn Response>),
-    There(PeerResponse),
+    Local(Box<dyn Response>),
+    Remote(PeerResponse),
 }
 
 /// A request of any API about one share partition, with its continuation.
@@ -109,7 +109,7 @@ impl<R: StateRequest> StateCall for Call<R> {
     fn call(&self, to: BrokerId, deadline: Instant, number: u64) -> PeerCall {
         let request = R::of_one(&self.of, self.data.clone());
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
-        PeerCall::new(to, Lane::ShareState, request, deadline, requester, number)
+        PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, number)
     }
 
     fn on_response(
@@ -119,12 +119,12 @@ impl<R: StateRequest> StateCall for Call<R> {
         out: &mut Outbox,
     ) -> Option<Box<dyn StateCall>> {
         let response = match response {
-            StateResponse::Here(response) => {
+            StateResponse::Local(response) => {
                 let response: Box<dyn Any> = response;
                 let response = response.downcast::<R::Response>();
                 Ok(*response.expect("the response type matches the request"))
             }
-            StateResponse::There(response) => response.decode::<R>(),
+            StateResponse::Remote(response) => response.decode::<R>(),
         };
         let result = match response {
             Ok(response) => R::only(response).unwrap_or(Err(ErrorCode::UnknownServerError)),
@@ -161,13 +161,13 @@ fn is_passing(error: ErrorCode) -> bool {
 pub type PeerCallback = Box<dyn FnOnce(PeerResponse, &mut Outbox) + Send>;
 
 /// A request to another broker, with its callback.
-pub struct OwnCall {
+pub struct BrokerCall {
     /// Builds the call from the tag that will identify its response.
     pub call: Box<dyn FnOnce(u64) -> PeerCall + Send>,
     pub callback: PeerCallback,
 }
 
-impl fmt::Debug for OwnCall {
+impl fmt::Debug for BrokerCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a call of this broker")
     }
@@ -184,13 +184,13 @@ pub(crate) fn call_broker<R: Request>(
 ) {
     let call = move |number| {
         let (to, requester) = (PeerAddress::Broker(to), Requester::SHARE_STATE);
-        let call = PeerCall::new(to, Lane::ShareState, request, deadline, requester, number);
+        let call = PeerCall::new(to, PeerChannel::ShareState, request, deadline, requester, number);
         PeerCall {
             version_max,
             ..call
         }
     };
-    out.post(ShareStateEvent::Call(OwnCall {
+    out.post(ShareStateEvent::Call(BrokerCall {
         call: Box::new(call),
         callback: Box::new(|response, out| callback(response.decode::<R>(), out)),
     }));

@@ -1,6 +1,6 @@
 //! The events of the mailbox that surveys the coordinators.
 
-use milena_group::{OffsetTable, SeenGroup};
+use milena_group::{OffsetTable, GroupSummary};
 use milena_protocol::DescribeShareGroupOffsetsResponse;
 use milena_txn::Transactions;
 
@@ -12,7 +12,7 @@ pub enum SurveyEvent {
     MetricsRequested,
     /// A client requested a group's lag history and may do so again.
     HistoryRequested,
-    Groups(Box<SeenGroups>),
+    Groups(Box<SampledGroups>),
     Shares(Box<DescribeShareGroupOffsetsResponse>),
     /// The transactional ids that are coordinated here.
     Transactions(Vec<Transactions>),
@@ -23,8 +23,8 @@ pub enum SurveyEvent {
 
 /// The committed state of the groups that this broker coordinates.
 #[derive(Debug, Default)]
-pub struct SeenGroups {
-    pub groups: Vec<SeenGroup>,
+pub struct SampledGroups {
+    pub groups: Vec<GroupSummary>,
     pub offsets: Vec<OffsetTable>,
     /// Whether [`SurveyEvent::Shares`] follows.
     pub awaits_shares: bool,

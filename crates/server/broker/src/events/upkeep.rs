@@ -60,6 +60,6 @@ pub enum MovesEvent {
     /// matches.
     ReportDirectory(TopicIdPartition),
     /// The metadata or a directory of a moving replica changed.
-    Look,
+    Check,
     Stop,
 }

@@ -10,13 +10,13 @@ use milena_protocol::add_partitions_to_txn_request::{
 };
 use milena_protocol::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, Str};
 
-use super::coordinators::{OwnRequest, TxnKind};
-use super::peers::{Requester, Lane};
+use super::coordinators::{InternalRequest, TxnKind};
+use super::peers::{Requester, PeerChannel};
 use super::reply::Outbox;
 
 /// The errors that the client supports, and whether it adds partitions itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Support {
+pub enum TxnSupport {
     /// It adds its partitions itself, and knows INVALID_TXN_STATE.
     OldErrors,
     /// It adds its partitions itself, and knows TRANSACTION_ABORTABLE.
@@ -25,31 +25,31 @@ pub enum Support {
     AddsImplicitly,
 }
 
-impl Support {
-    pub(crate) fn of_produce(version: i16) -> Support {
-        Support::of(version, 11)
+impl TxnSupport {
+    pub(crate) fn of_produce(version: i16) -> TxnSupport {
+        TxnSupport::of(version, 11)
     }
 
-    pub(crate) fn of_offset_commit(version: i16) -> Support {
-        Support::of(version, 4)
+    pub(crate) fn of_offset_commit(version: i16) -> TxnSupport {
+        TxnSupport::of(version, 4)
     }
 
     /// `abortable` is the first version that supports TRANSACTION_ABORTABLE. Later versions add partitions implicitly.
-    fn of(version: i16, abortable: i16) -> Support {
+    fn of(version: i16, abortable: i16) -> TxnSupport {
         match version {
-            v if v > abortable => Support::AddsImplicitly,
-            v if v == abortable => Support::AbortableError,
-            _ => Support::OldErrors,
+            v if v > abortable => TxnSupport::AddsImplicitly,
+            v if v == abortable => TxnSupport::AbortableError,
+            _ => TxnSupport::OldErrors,
         }
     }
 }
 
 /// The verification result of each partition.
-pub type Verdicts = BTreeMap<TopicPartition, ErrorCode>;
+pub type VerificationResults = BTreeMap<TopicPartition, ErrorCode>;
 
 /// A request that waits for verification.
 pub trait AwaitsVerification: fmt::Debug + Send {
-    fn go_on(self: Box<Self>, verdicts: Verdicts, out: &mut Outbox);
+    fn go_on(self: Box<Self>, verdicts: VerificationResults, out: &mut Outbox);
 }
 
 /// A verification request, and the client request that waits for it.
@@ -59,14 +59,14 @@ pub struct VerificationRequest {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub partitions: Vec<TopicPartition>,
-    pub support: Support,
+    pub support: TxnSupport,
     pub held: Box<dyn AwaitsVerification>,
 }
 
-impl OwnRequest for VerificationRequest {
+impl InternalRequest for VerificationRequest {
     type Kind = TxnKind;
     type Request = AddPartitionsToTxnRequest;
-    const LANE: Lane = Lane::Verification;
+    const CHANNEL: PeerChannel = PeerChannel::Verification;
     const REQUESTER: Requester = Requester::VERIFICATION;
     /// The version used between brokers.
     const VERSION: i16 = 5;
@@ -94,7 +94,7 @@ impl OwnRequest for VerificationRequest {
                 transactional_id: self.transactional_id.clone(),
                 producer_id: self.producer_id,
                 producer_epoch: self.producer_epoch,
-                verify_only: self.support != Support::AddsImplicitly,
+                verify_only: self.support != TxnSupport::AddsImplicitly,
                 topics: topics.collect(),
             }],
             ..Default::default()
@@ -108,7 +108,7 @@ impl OwnRequest for VerificationRequest {
         let mut partitions = transactions
             .flat_map(|t| &t.topic_results)
             .flat_map(|topic| &topic.results_by_partition);
-        self.support == Support::AddsImplicitly
+        self.support == TxnSupport::AddsImplicitly
             && partitions.any(|result| result.partition_error_code == concurrent)
     }
 
@@ -125,7 +125,7 @@ impl OwnRequest for VerificationRequest {
 
 impl VerificationRequest {
     /// The result of each partition, mapped to errors that the client supports.
-    fn verdicts(&self, response: &AddPartitionsToTxnResponse) -> Verdicts {
+    fn verdicts(&self, response: &AddPartitionsToTxnResponse) -> VerificationResults {
         let transactions = response.results_by_transaction.iter();
         let topics = transactions.flat_map(|t| &t.topic_results);
         let partitions = topics.flat_map(|topic| {
@@ -140,7 +140,7 @@ impl VerificationRequest {
     }
 
     /// The same error for every partition.
-    fn all(&self, error: ErrorCode) -> Verdicts {
+    fn all(&self, error: ErrorCode) -> VerificationResults {
         let partitions = self.partitions.iter().cloned();
         partitions.map(|partition| (partition, error)).collect()
     }
@@ -148,7 +148,7 @@ impl VerificationRequest {
     fn known(&self, error: ErrorCode) -> ErrorCode {
         match error {
             ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-            ErrorCode::TransactionAbortable if self.support == Support::OldErrors => {
+            ErrorCode::TransactionAbortable if self.support == TxnSupport::OldErrors => {
                 ErrorCode::InvalidTxnState
             }
             other => other,

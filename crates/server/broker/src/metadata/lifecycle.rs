@@ -23,14 +23,14 @@ use crate::metadata::progress::{Progress, ReadProgress};
 use milena_controller::ControllerRequest;
 
 /// The backoff after a rejected controller registration.
-const CONTROLLER_AGAIN_AFTER: Duration = Duration::from_secs(1);
+const CONTROLLER_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The heartbeat interval during controlled shutdown, which waits for other nodes.
-const LEAVING_INTERVAL: Duration = Duration::from_millis(500);
+const SHUTDOWN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A stopping broker gives up the controlled shutdown if no heartbeat succeeds for this long. If all nodes are stopped
 /// together, the last one has no quorum, and further waiting would only run into a container's SIGKILL.
-const LEAVING_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+const SHUTDOWN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The state of this broker's registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum LifecycleState {
     CatchingUp,
     Fenced,
     Running,
-    Leaving,
+    ShuttingDown,
     Stopped,
 }
 
@@ -203,7 +203,7 @@ impl Lifecycle {
         }
         self.again = false;
         let interval = if self.stopping {
-            registration.heartbeat_interval.min(LEAVING_INTERVAL)
+            registration.heartbeat_interval.min(SHUTDOWN_HEARTBEAT_INTERVAL)
         } else {
             registration.heartbeat_interval
         };
@@ -297,14 +297,14 @@ impl Lifecycle {
         if self.stopping && response.should_shut_down {
             self.state = LifecycleState::Stopped;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
-            out.post(Action::Left);
+            out.post(Action::ShutdownApproved);
             return;
         }
-        if self.state == LifecycleState::Leaving {
-            self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
+        if self.state == LifecycleState::ShuttingDown {
+            self.leave_until = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
         }
         self.state = match (self.stopping, response.is_caught_up, response.is_fenced) {
-            (true, _, _) => LifecycleState::Leaving,
+            (true, _, _) => LifecycleState::ShuttingDown,
             (_, false, _) => LifecycleState::CatchingUp,
             (_, true, true) => LifecycleState::Fenced,
             (_, true, false) => LifecycleState::Running,
@@ -334,12 +334,12 @@ impl Lifecycle {
     fn stop(&mut self, now: Now, out: &mut Outbox) {
         self.stopping = true;
         (self.register_until, self.serve_until) = (Instant::NEVER, Instant::NEVER);
-        self.state = LifecycleState::Leaving;
+        self.state = LifecycleState::ShuttingDown;
         if self.epoch < 0 {
             self.state = LifecycleState::Stopped;
-            return out.post(Action::Left);
+            return out.post(Action::ShutdownApproved);
         }
-        self.leave_until = now.mono + LEAVING_RESPONSE_TIMEOUT;
+        self.leave_until = now.mono + SHUTDOWN_RESPONSE_TIMEOUT;
         self.beat(now, out);
     }
 
@@ -347,7 +347,7 @@ impl Lifecycle {
         if let Some(controller) = &mut self.controller {
             controller.register(out);
             self.controller_again = if controller.is_wanting() {
-                now.mono + CONTROLLER_AGAIN_AFTER
+                now.mono + CONTROLLER_RETRY_BACKOFF
             } else {
                 Instant::NEVER
             };
@@ -400,7 +400,7 @@ impl Mailbox for Lifecycle {
                 if let Some(controller) = &mut self.controller {
                     controller.on_registered(code);
                     if controller.is_wanting() {
-                        self.controller_again = now.mono + CONTROLLER_AGAIN_AFTER;
+                        self.controller_again = now.mono + CONTROLLER_RETRY_BACKOFF;
                     }
                 }
             }
@@ -416,14 +416,14 @@ impl Mailbox for Lifecycle {
                 let waited_for = offset >= self.registered_at_offset;
                 let waits = match self.state {
                     LifecycleState::CatchingUp => waited_for,
-                    LifecycleState::Leaving => true,
+                    LifecycleState::ShuttingDown => true,
                     _ => changed,
                 };
                 if waits {
                     self.beat(now, out);
                 }
             }
-            LifecycleEvent::LogsLackRecords(incarnation) => self.reregister(incarnation, now),
+            LifecycleEvent::RecordsLost(incarnation) => self.reregister(incarnation, now),
             LifecycleEvent::LogsLoaded => {
                 self.logs_loaded = true;
                 if self.registration.is_none() {
@@ -443,11 +443,11 @@ impl Mailbox for Lifecycle {
                 self.dir_report_deadline = self.dir_report_deadline.min(until);
                 self.beat(now, out);
             }
-            LifecycleEvent::GivesWay(gives_way) => {
+            LifecycleEvent::DisksStalled(gives_way) => {
                 self.gives_way = gives_way;
                 self.beat(now, out);
             }
-            LifecycleEvent::Ended => self.ended = true,
+            LifecycleEvent::Terminate => self.ended = true,
             LifecycleEvent::Stop => self.stop(now, out),
         }
     }
@@ -477,7 +477,7 @@ impl Mailbox for Lifecycle {
             warn!("no controller responds: the node stops while it may still lead partitions");
             self.state = LifecycleState::Stopped;
             (self.next_beat, self.leave_until) = (Instant::NEVER, Instant::NEVER);
-            out.post(Action::Left);
+            out.post(Action::ShutdownApproved);
         }
         if self.controller_again <= now.mono {
             self.controller_again = Instant::NEVER;
@@ -624,7 +624,7 @@ mod tests {
                 broker_epoch: 9,
                 ..BrokerRegistrationResponse::default()
             }));
-            let lacks_records = LifecycleEvent::LogsLackRecords(second);
+            let lacks_records = LifecycleEvent::RecordsLost(second);
             let (first, next) = if comes_early {
                 (lacks_records, registered)
             } else {
@@ -641,7 +641,7 @@ mod tests {
     #[test]
     fn a_stopping_broker_waits_only_while_a_controller_responds() {
         let (mut life, mut out, now) = (lifecycle(), Outbox::default(), Now::default());
-        let has_left = |out: &Outbox| out.actions.iter().any(|action| matches!(action, Action::Left));
+        let has_left = |out: &Outbox| out.actions.iter().any(|action| matches!(action, Action::ShutdownApproved));
         life.step(LifecycleEvent::ControllerReady, now, &mut out);
         let registered = BrokerRegistrationResponse {
             broker_epoch: 9,
@@ -675,7 +675,7 @@ mod tests {
         assert!(life.deadline() > now.mono && life.deadline() < Instant::NEVER);
         out = Outbox::default();
         life.step(LifecycleEvent::Stop, now, &mut out);
-        assert!(matches!(out.actions[..], [Action::Left]));
+        assert!(matches!(out.actions[..], [Action::ShutdownApproved]));
         // A late response changes nothing.
         life.step(refused(ErrorCode::None), now, &mut out);
         assert_eq!(life.state(), LifecycleState::Stopped);

@@ -20,7 +20,7 @@ use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Request, Str};
 
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::Outbox;
 
 /// This bit distinguishes the tags of these calls from those of the quorum's other calls.
@@ -151,7 +151,7 @@ impl LogEnds {
         let to = PeerAddress::Broker(BrokerId(pending.query.broker));
         let tag = TAG_BIT | self.next_tag;
         let deadline = now.mono + REQUEST_TIMEOUT;
-        let call = PeerCall::new(to, Lane::LogEnds, request, deadline, Requester::QUORUM, tag);
+        let call = PeerCall::new(to, PeerChannel::LogEnds, request, deadline, Requester::QUORUM, tag);
         out.call(PeerCall {
             version_max,
             ..call

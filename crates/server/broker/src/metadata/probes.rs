@@ -13,7 +13,7 @@ use milena_base::{BrokerId, Instant, Now};
 use milena_controller::ControllerRequest;
 use milena_protocol::ApiVersionsRequest;
 
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::{ConnectionId, Outbox, ReplyTo};
 
 /// Set in the tags of probes, and never in those of the quorum's own calls.
@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The probe state of one broker.
 #[derive(Debug, Default)]
-struct Watched {
+struct ProbeState {
     /// The connection of its last heartbeat.
     connection: Option<ConnectionId>,
     /// Whether its listener has responded since it started using that connection.
@@ -34,7 +34,7 @@ struct Watched {
 
 /// The result of a probe.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Probed {
+pub(crate) struct ProbeResult {
     pub broker: i32,
     /// Whether the connection was refused.
     pub is_refused: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Probed {
 
 /// The probe state of all brokers, kept on the active controller.
 #[derive(Debug, Default)]
-pub(crate) struct Probes(BTreeMap<i32, Watched>);
+pub(crate) struct Probes(BTreeMap<i32, ProbeState>);
 
 impl Probes {
     /// Called when this controller becomes active. The previous controller's process may have died, and it may also
@@ -103,7 +103,7 @@ impl Probes {
         }
         out.call(PeerCall::new(
             PeerAddress::Broker(BrokerId(broker)),
-            Lane::Probe,
+            PeerChannel::Probe,
             ApiVersionsRequest {
                 client_software_name: "milena".into(),
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
@@ -116,7 +116,7 @@ impl Probes {
     }
 
     /// Returns the result of a probe, or `None` if the response belongs to another call.
-    pub fn on_response(&mut self, response: &PeerResponse, now: Now, out: &mut Outbox) -> Option<Probed> {
+    pub fn on_response(&mut self, response: &PeerResponse, now: Now, out: &mut Outbox) -> Option<ProbeResult> {
         if response.tag & PROBE == 0 {
             return None;
         }
@@ -133,7 +133,7 @@ impl Probes {
             }
             Err(_) => {}
         }
-        Some(Probed {
+        Some(ProbeResult {
             broker,
             is_refused: expected,
             lost_at,
@@ -199,7 +199,7 @@ mod tests {
         let refused = third.end(Err(CallError::Refused));
         let probed = probes.on_response(&refused, at(8), &mut out).unwrap();
         let lost_at = Some(at(6).mono);
-        let expected = Probed {
+        let expected = ProbeResult {
             broker: 3,
             is_refused: true,
             lost_at,

@@ -45,7 +45,7 @@ use crate::broker::Broker;
 use crate::events::coordinators::{GroupsEvent, LogEvent};
 use crate::events::mailbox::{Mailbox, Action};
 use crate::events::metadata::{LifecycleEvent, MetadataEvent, QuorumEvent};
-use crate::events::replication::{FollowersEvent, Following, InSyncEvent};
+use crate::events::replication::{FollowersEvent, FollowerAssignment, InSyncEvent};
 use crate::events::reply::Outbox;
 use crate::events::share_state::ShareStateEvent;
 use crate::events::upkeep::{HousekeepingTask, MovesEvent};
@@ -70,7 +70,7 @@ pub struct Publisher {
     topic: Option<(String, Arc<TopicSettings>)>,
     /// The number of partitions in each log directory, once a placement of the current delta has needed it.
     dir_sizes: Vec<usize>,
-    unopened: again::Unopened,
+    unopened: again::Retries,
     /// Directories that were set aside since the last log line about them.
     strays: Vec<PathBuf>,
     /// Replicas that a snapshot no longer assigns to this broker, until their logs are set aside.
@@ -91,7 +91,7 @@ impl Publisher {
             ahead: BTreeMap::new(),
             topic: None,
             dir_sizes: Vec::new(),
-            unopened: again::Unopened::default(),
+            unopened: again::Retries::default(),
             strays: Vec::new(),
             missing_from_snapshot: BTreeSet::new(),
             stopped: false,
@@ -156,7 +156,7 @@ impl Publisher {
                 reached("a node that was stopped cleanly comes back with less");
                 let key = &self.broker.view.settings.forwarding;
                 let incarnation = key.incarnation(Uuid::random(&mut self.prng));
-                out.post(LifecycleEvent::LogsLackRecords(incarnation));
+                out.post(LifecycleEvent::RecordsLost(incarnation));
             }
             out.post(LifecycleEvent::LogsLoaded);
             out.post(HousekeepingTask::LogsLoaded);
@@ -252,7 +252,7 @@ impl Publisher {
             .with_log(|log| log.options().file_delete_delay);
         drop(hosted.partition.take_log());
         if hosted.future().is_some() {
-            out.post(MovesEvent::Look);
+            out.post(MovesEvent::Check);
         }
         let unique = Uuid::random(&mut self.prng);
         match self
@@ -344,14 +344,14 @@ impl Publisher {
             let leader = here.filter(|p| p.has_leader() && p.leader != self.me().0);
             let leader = leader.map(|p| (BrokerId(p.leader), Epoch(p.leader_epoch)));
             let in_sync = here.is_some_and(|p| p.isr.contains(&self.me().0));
-            all.push(Following {
+            all.push(FollowerAssignment {
                 id,
                 leader,
                 in_sync,
             });
             let recovering = LeaderRecoveryState::Recovering;
             if here.is_some_and(|p| p.leader_recovery_state == recovering && leader.is_none()) {
-                out.post(InSyncEvent::Look(id));
+                out.post(InSyncEvent::Check(id));
             }
         }
         if !all.is_empty() {
@@ -450,8 +450,8 @@ impl Mailbox for Publisher {
                 out.replies.extend(responses);
                 return;
             }
-            MetadataEvent::NotOpened(id) => return self.unopened.note(id, now),
-            MetadataEvent::WantSnapshot => {
+            MetadataEvent::OpenFailed(id) => return self.unopened.note(id, now),
+            MetadataEvent::SnapshotDue => {
                 let image = Box::new(self.loader.image().clone());
                 out.post(QuorumEvent::SnapshotImage(image));
                 return;

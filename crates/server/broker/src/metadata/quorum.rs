@@ -28,10 +28,10 @@ use crate::events::peers::PeerResponse;
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::events::upkeep::HousekeepingTask;
 use crate::metadata::log_ends::LogEnds;
-use crate::metadata::probes::{Probed, Probes};
+use crate::metadata::probes::{ProbeResult, Probes};
 use crate::metadata::raft_calls::RaftCalls;
 use milena_node_dirs::metadata_log::{remove_part, write_quorum_state};
-use watching::Watch;
+use watching::MetricsState;
 
 /// Committed batches are read in pieces of this size.
 const READ_BYTES: usize = 1024 * 1024;
@@ -41,7 +41,7 @@ const STOP_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of events handled before a pending flush, so that they share one fsync.
 const EVENTS_BEFORE_FLUSH_MAX: u32 = 64;
 /// The maximum number of unclean elections waiting for responses from brokers.
-const HELD_MAX: usize = 100;
+const PENDING_ELECTIONS_MAX: usize = 100;
 /// The maximum number of distinct quorum notices that are logged.
 const NOTICES_MAX: usize = 100;
 
@@ -92,7 +92,7 @@ pub struct Quorum {
     /// When a stop no longer waits for another voter to take over.
     stop_at: Option<Instant>,
     finished: bool,
-    watch: Watch,
+    watch: MetricsState,
 }
 
 /// The parts that the quorum's mailbox starts with.
@@ -139,7 +139,7 @@ impl Quorum {
             resume_at: None,
             stop_at: None,
             finished: false,
-            watch: Watch::default(),
+            watch: MetricsState::default(),
         };
         let done = quorum.carry_out(parts.opening, now, out);
         let done = done.and_then(|()| quorum.flush_if_needed(now, out));
@@ -380,7 +380,7 @@ impl Quorum {
         out.post(MetadataEvent::Batch { records, last });
         if wants_snapshot {
             self.snapshot_under_way = true;
-            out.post(MetadataEvent::WantSnapshot);
+            out.post(MetadataEvent::SnapshotDue);
         }
         Ok(())
     }
@@ -436,7 +436,7 @@ impl Quorum {
         self.controller.set_allowance(allowance);
         match &mut call.request {
             QuorumRequest::Controller(request, _)
-                if self.held.len() < HELD_MAX
+                if self.held.len() < PENDING_ELECTIONS_MAX
                     && self.controller.must_wait_for_log_ends(request, now) =>
             {
                 self.held.push(*call);
@@ -566,7 +566,7 @@ impl Quorum {
                     self.raft.step(event, now, &mut effects)?;
                 }
             }
-            QuorumEvent::HungUp(connection) => self.probes.hung_up(connection, now, out),
+            QuorumEvent::Disconnected(connection) => self.probes.hung_up(connection, now, out),
             QuorumEvent::SnapshotImage(image) => self.begin_snapshot(*image, now, out),
             QuorumEvent::SnapshotWritten(id, false) => {
                 self.snapshot_under_way = false;
@@ -591,7 +591,7 @@ impl Quorum {
     }
 
     /// Handles the result of a probe.
-    fn probed(&mut self, probed: &Probed, now: Now) {
+    fn probed(&mut self, probed: &ProbeResult, now: Now) {
         let (broker, lost_at) = (probed.broker, probed.lost_at);
         if probed.is_refused
             && self.active.is_some()

@@ -11,20 +11,20 @@ use milena_protocol::{
 use milena_raft::{Event, Peer, RaftRequest, RaftResponse, CallError as RaftCallError};
 
 use crate::events::controller_call::QuorumRequest;
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall, CallError};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, CallError};
 use crate::events::reply::Outbox;
 use crate::view::addresses::Controllers;
 
 /// The in-flight requests, by raft's correlation id.
 #[derive(Debug, Default)]
 pub(crate) struct RaftCalls {
-    sent: BTreeMap<u64, Sent>,
+    sent: BTreeMap<u64, InFlight>,
     /// Peers that were unreachable at their address from ZooKeeper on the last attempt.
     elsewhere: BTreeSet<i32>,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct InFlight {
     api: ApiKey,
     peer: i32,
     /// Whether the address came from ZooKeeper.
@@ -58,15 +58,15 @@ impl RaftCalls {
         let is_zk_address = address.is_some();
         let (host, port) = address.cloned().unwrap_or((to.host, to.port));
         let call = PeerCall {
-            to: PeerAddress::At { host, port },
-            lane: Lane::Quorum,
+            to: PeerAddress::Endpoint { host, port },
+            lane: PeerChannel::Quorum,
             request: Box::new(QuorumRequest::Quorum(request)),
             version_max: i16::MAX,
             deadline,
             requester: Requester::QUORUM,
             tag: correlation,
         };
-        let sent = Sent {
+        let sent = InFlight {
             api: call.request.api(),
             peer,
             is_zk_address,
@@ -78,7 +78,7 @@ impl RaftCalls {
     /// Converts a response to a raft event. Returns `None` if the request is no longer pending.
     pub fn on_response(&mut self, response: PeerResponse) -> Option<Event> {
         let correlation = response.tag;
-        let Sent { api, peer, is_zk_address } = self.sent.remove(&correlation)?;
+        let InFlight { api, peer, is_zk_address } = self.sent.remove(&correlation)?;
         let result = decode(api, response).map_err(|error| match error {
             CallError::UnsupportedVersion => RaftCallError::UnsupportedVersion,
             CallError::Refused => RaftCallError::Refused,

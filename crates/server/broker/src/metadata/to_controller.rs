@@ -19,20 +19,20 @@ use crate::events::caller::Caller;
 use crate::events::mailbox::Mailbox;
 use crate::events::metadata::{ActiveController, LifecycleEvent, QuorumEvent, ToControllerEvent};
 use crate::events::peers::{
-    RawResponse, Requester, Lane, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
+    RawResponse, Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall, PeerRequest, CallError,
 };
 use crate::events::reply::Outbox;
 
 /// The retry backoff.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The timeout of one attempt (`request.timeout.ms` of Kafka's nodes).
-const TRY_MAX: Duration = Duration::from_secs(30);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of an ISR change. It is shorter than that of the requesting mailbox.
-const IN_SYNC_MAX: Duration = Duration::from_secs(5);
+const ISR_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests waiting for a controller. Further requests are rejected.
 const WAITING_MAX: usize = 10_000;
 
-struct Waiting {
+struct QueuedCall {
     call: Box<ControllerCall>,
     not_before: Instant,
 }
@@ -43,7 +43,7 @@ pub struct ToController {
     active: Option<ActiveController>,
     /// The node whose controller was active last.
     last_active: Option<BrokerId>,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedCall>,
     sent: BTreeMap<u64, Box<ControllerCall>>,
     next_tag: u64,
     stopped: bool,
@@ -70,7 +70,7 @@ impl ToController {
             call.deadline = now.mono + self.time_limit(&call);
         }
         let not_before = Instant::ZERO;
-        self.waiting.push_back(Waiting { call, not_before });
+        self.waiting.push_back(QueuedCall { call, not_before });
         self.send_due(now, out);
     }
 
@@ -78,9 +78,9 @@ impl ToController {
     fn time_limit(&self, call: &ControllerCall) -> Duration {
         match (lane(call.request.api()), call.request.api()) {
             // An older heartbeat is useless, because the broker sends a new one.
-            (Lane::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
-            (_, ApiKey::AlterPartition) => IN_SYNC_MAX,
-            _ => TRY_MAX,
+            (PeerChannel::Heartbeat, _) => self.broker.view.settings.broker_session_timeout / 2,
+            (_, ApiKey::AlterPartition) => ISR_CHANGE_TIMEOUT,
+            _ => ATTEMPT_TIMEOUT,
         }
     }
 
@@ -107,17 +107,17 @@ impl ToController {
         }
         let tag = self.next_tag;
         self.next_tag += 1;
-        let to = PeerAddress::At {
+        let to = PeerAddress::Endpoint {
             host: active.host.clone(),
             port: active.port,
         };
-        let deadline = call.deadline.min(now.mono + TRY_MAX);
+        let deadline = call.deadline.min(now.mono + ATTEMPT_TIMEOUT);
         let call = match &call.client {
             Some(client) => {
                 let Ok(envelope) = envelope(&call, &client.caller) else {
                     return call.refuse(ErrorCode::UnsupportedVersion, out);
                 };
-                let (lane, requester) = (Lane::Forwarding, Requester::TO_CONTROLLER);
+                let (lane, requester) = (PeerChannel::Forwarding, Requester::TO_CONTROLLER);
                 PeerCall::new(to, lane, envelope, deadline, requester, tag)
             }
             None => PeerCall {
@@ -197,7 +197,7 @@ impl ToController {
         self.last_active = Some(active);
         for call in std::mem::take(&mut self.sent).into_values() {
             let not_before = Instant::ZERO;
-            self.waiting.push_back(Waiting { call, not_before });
+            self.waiting.push_back(QueuedCall { call, not_before });
         }
     }
 
@@ -206,11 +206,11 @@ impl ToController {
             return call.refuse(ErrorCode::RequestTimedOut, out);
         }
         let not_before = now.mono + RETRY_AFTER;
-        self.waiting.push_front(Waiting { call, not_before });
+        self.waiting.push_front(QueuedCall { call, not_before });
     }
 
     fn expire(&mut self, now: Now, out: &mut Outbox) {
-        let due = |waiting: &Waiting| waiting.call.deadline <= now.mono;
+        let due = |waiting: &QueuedCall| waiting.call.deadline <= now.mono;
         if !self.waiting.iter().any(due) {
             return;
         }
@@ -233,16 +233,16 @@ fn may_hold_back(api: ApiKey) -> bool {
     )
 }
 
-fn lane(api: ApiKey) -> Lane {
+fn lane(api: ApiKey) -> PeerChannel {
     match api {
         ApiKey::BrokerRegistration | ApiKey::BrokerHeartbeat | ApiKey::ControllerRegistration => {
-            Lane::Heartbeat
+            PeerChannel::Heartbeat
         }
         ApiKey::AlterPartition
         | ApiKey::AssignReplicasToDirs
         | ApiKey::AllocateProducerIds
-        | ApiKey::UpdateRaftVoter => Lane::Controller,
-        _ => Lane::Forwarding,
+        | ApiKey::UpdateRaftVoter => PeerChannel::Controller,
+        _ => PeerChannel::Forwarding,
     }
 }
 

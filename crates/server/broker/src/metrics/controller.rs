@@ -37,9 +37,9 @@ static APPLIED_LAG: Family = Family::gauge(
     "kafka.controller:type=KafkaController,name=LastAppliedRecordLagMs",
     "Age of the last applied metadata record.",
 );
-type OfCluster = (Family<'static>, fn(&Image) -> usize);
+type ClusterGauge = (Family<'static>, fn(&Image) -> usize);
 /// Cluster-wide gauges.
-static OF_CLUSTER: [OfCluster; 7] = [
+static CLUSTER_GAUGES: [ClusterGauge; 7] = [
     (
         Family::gauge(
             "kafka_controller_kafkacontroller_activebrokercount",
@@ -162,7 +162,7 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
         return;
     }
     let image = view.image();
-    for (family, value) in &OF_CLUSTER {
+    for (family, value) in &CLUSTER_GAUGES {
         sink.one(family, value(&image) as f64);
     }
     if sink.family(&HEARTBEAT) {

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use milena_base::Now;
-use milena_group::SeenGroup;
+use milena_group::GroupSummary;
 use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::survey::{Place, Survey};
+use crate::survey::{GroupPosition, Survey};
 
 static MEMBERS: Family = Family::own(
     Kind::Gauge,
@@ -158,8 +158,8 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
             }
         }
     }
-    let offset = |place: &Place<'_>| Some(place.offset as f64);
-    let lag = |place: &Place<'_>| place.lag.map(|lag| lag as f64);
+    let offset = |place: &GroupPosition<'_>| Some(place.offset as f64);
+    let lag = |place: &GroupPosition<'_>| place.lag.map(|lag| lag as f64);
     each_partition(&CURRENT_OFFSET, &survey, now, offset, sink);
     each_topic(&CURRENT_OFFSET_SUM, &survey, now, offset, sink);
     each_partition(&LAG, &survey, now, lag, sink);
@@ -185,7 +185,7 @@ fn beyond_end(survey: &Survey, now: Now, sink: &mut dyn Sink) {
     }
 }
 
-fn of_kind<'a>(survey: &'a Survey, kind: &'a str) -> impl Iterator<Item = &'a SeenGroup> {
+fn of_kind<'a>(survey: &'a Survey, kind: &'a str) -> impl Iterator<Item = &'a GroupSummary> {
     survey.groups.iter().filter(move |group| group.kind == kind)
 }
 
@@ -211,7 +211,7 @@ fn each_partition(
     family: &Family<'_>,
     survey: &Survey,
     now: Now,
-    value: impl Fn(&Place<'_>) -> Option<f64>,
+    value: impl Fn(&GroupPosition<'_>) -> Option<f64>,
     sink: &mut dyn Sink,
 ) {
     if !sink.family(family) {
@@ -234,7 +234,7 @@ fn each_topic(
     family: &Family<'_>,
     survey: &Survey,
     now: Now,
-    value: impl Fn(&Place<'_>) -> Option<f64>,
+    value: impl Fn(&GroupPosition<'_>) -> Option<f64>,
     sink: &mut dyn Sink,
 ) {
     if !sink.family(family) {

@@ -31,7 +31,7 @@ static UNCLEANABLE: Family<'static> = Family::gauge(
     "kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count",
     "Compacted partitions that cannot be cleaned. The server log gives the reason.",
 );
-static SINCE_LAST_LOOK: Family<'static> = Family::gauge(
+static SINCE_LAST_SCAN: Family<'static> = Family::gauge(
     "kafka_log_logcleanermanager_time_since_last_run_ms",
     "kafka.log:type=LogCleanerManager,name=time-since-last-run-ms",
     "Milliseconds since the cleaner's last scan, or since startup.",
@@ -46,13 +46,13 @@ static LAST_SECONDS: Family<'static> = Family::gauge(
     "kafka.log:type=LogCleaner,name=max-clean-time-secs",
     "Seconds that the last cleaning took.",
 );
-static LAST_KEPT: Family<'static> = Family::gauge(
+static LAST_RETAINED: Family<'static> = Family::gauge(
     "kafka_log_logcleaner_cleaner_recopy_percent",
     "kafka.log:type=LogCleaner,name=cleaner-recopy-percent",
     "Percentage of the bytes read that the last cleaning retained.",
 );
 
-type Holds = fn(&Dir) -> bool;
+type DirPredicate = fn(&Dir) -> bool;
 
 /// The `logDirectory` label. The path is quoted, as in Kafka's MBeans.
 pub(super) fn quoted(dir: &Dir) -> String {
@@ -62,7 +62,7 @@ pub(super) fn quoted(dir: &Dir) -> String {
 pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     let dirs = broker.partitions.dirs.all();
     let paths: Vec<String> = dirs.iter().map(quoted).collect();
-    let states: [(_, _, Holds); 2] = [
+    let states: [(_, _, DirPredicate); 2] = [
         (&OFFLINE_COUNT, &OFFLINE, Dir::is_offline),
         (&CORDONED_COUNT, &CORDONED, Dir::is_cordoned),
     ];
@@ -83,8 +83,8 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
             sink.series(&[("logDirectory", Label::Text(path))], count as f64);
         }
     }
-    sink.one(&SINCE_LAST_LOOK, now.since(found.looked).as_millis() as f64);
+    sink.one(&SINCE_LAST_SCAN, now.since(found.looked).as_millis() as f64);
     sink.one(&DIRTIEST, cleaner.dirtiest_percent.get() as f64);
     sink.one(&LAST_SECONDS, cleaner.last_seconds.get() as f64);
-    sink.one(&LAST_KEPT, cleaner.last_kept_percent.get() as f64);
+    sink.one(&LAST_RETAINED, cleaner.last_kept_percent.get() as f64);
 }

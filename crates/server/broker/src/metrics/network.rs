@@ -4,12 +4,12 @@
 use milena_metrics::{Bean, Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
-use crate::counts::machine::{ListenerTraffic, Machine};
+use crate::counts::machine::{ListenerTraffic, SystemStats};
 
 type Value = fn(&ListenerTraffic) -> u64;
 
 /// A total and its per-second rate.
-struct Counted {
+struct RateMetric {
     total: Family<'static>,
     rate: Family<'static>,
     value: Value,
@@ -36,7 +36,7 @@ const fn sockets(
 
 macro_rules! counted {
     ($name:literal, $attribute:literal, $help:literal, $value:expr) => {
-        Counted {
+        RateMetric {
             total: sockets(
                 concat!("kafka_server_socket_server_metrics_", $name, "_total"),
                 concat!($attribute, "-total"),
@@ -62,7 +62,7 @@ static CONNECTIONS: Family<'static> = sockets(
 );
 
 /// The names are from a client's perspective, so outgoing messages are called requests.
-static COUNTED: [Counted; 8] = [
+static RATE_METRICS: [RateMetric; 8] = [
     counted!(
         "connection_creation",
         "connection-creation",
@@ -157,7 +157,7 @@ static MEMORY_USED: Family<'static> = Family::gauge(
     "Bytes of queued.max.request.bytes that are in use.",
 );
 
-fn listeners(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {
+fn listeners(broker: &Broker, machine: &SystemStats, sink: &mut dyn Sink) {
     let names = broker.view.settings.listeners.iter();
     let mut show = |family, value: &dyn Fn(usize) -> f64| {
         if sink.family(family) {
@@ -173,7 +173,7 @@ fn listeners(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {
     let now = &machine.listeners;
     show(&CONNECTIONS, &|index| now[index].connections as f64);
     let (time, before) = &machine.listeners_before;
-    for counted in &COUNTED {
+    for counted in &RATE_METRICS {
         let value = |index: usize| (counted.value)(&now[index]);
         show(&counted.total, &|index| value(index) as f64);
         show(&counted.rate, &|index| {
@@ -184,7 +184,7 @@ fn listeners(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {
     }
 }
 
-pub(super) fn collect(broker: &Broker, machine: &Machine, sink: &mut dyn Sink) {
+pub(super) fn collect(broker: &Broker, machine: &SystemStats, sink: &mut dyn Sink) {
     listeners(broker, machine, sink);
     if let Some(idle) = machine.network_idle {
         sink.one(&NETWORK_IDLE, idle);

@@ -11,8 +11,8 @@ const RAFT: &str = "kafka.server:type=raft-metrics";
 const CHANNEL: &str = "kafka.server:type=raft-channel-metrics";
 const APPLIED: &str = "kafka.server:type=broker-metadata-metrics";
 
-type Known = (Family<'static>, fn(&QuorumCounts) -> i64);
-type Counted = (Family<'static>, fn(&QuorumCounts) -> u64);
+type QuorumGauge = (Family<'static>, fn(&QuorumCounts) -> i64);
+type QuorumCounter = (Family<'static>, fn(&QuorumCounts) -> u64);
 
 const fn gauge(
     name: &'static str,
@@ -34,7 +34,7 @@ static STATE: Family = gauge(
     "The role of this node in the quorum, as a label.",
 );
 /// The gauges of every quorum replica.
-static OF_REPLICA: [Known; 7] = [
+static REPLICA_GAUGES: [QuorumGauge; 7] = [
     (
         gauge(
             "kafka_server_raftmetrics_current_leader",
@@ -100,7 +100,7 @@ static OF_REPLICA: [Known; 7] = [
     ),
 ];
 /// The gauges that only the leader has.
-static OF_LEADER: [Known; 2] = [
+static LEADER_GAUGES: [QuorumGauge; 2] = [
     (
         gauge(
             "kafka_server_raftmetrics_number_of_observers",
@@ -166,7 +166,7 @@ static CONNECTIONS: Family = gauge(
     "connection-count",
     "Open connections from this node to other quorum nodes.",
 );
-static OF_CHANNEL: [Counted; 6] = [
+static CHANNEL_COUNTERS: [QuorumCounter; 6] = [
     (
         total(
             "kafka_server_raftchannelmetrics_connection_creation_total",
@@ -273,11 +273,11 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
     {
         sink.series(&[("current_state", role.into())], 1.0);
     }
-    for (family, value) in &OF_REPLICA {
+    for (family, value) in &REPLICA_GAUGES {
         sink.one(family, value(counts) as f64);
     }
     if role == Some("leader") {
-        for (family, value) in &OF_LEADER {
+        for (family, value) in &LEADER_GAUGES {
             sink.one(family, value(counts) as f64);
         }
     }
@@ -290,7 +290,7 @@ pub(super) fn collect(broker: &Broker, now: Now, sink: &mut dyn Sink) {
         }
     }
     sink.one(&CONNECTIONS, counts.channel.connections.get() as f64);
-    for (family, value) in &OF_CHANNEL {
+    for (family, value) in &CHANNEL_COUNTERS {
         sink.one(family, value(counts) as f64);
     }
     metadata(broker, now, sink);

@@ -33,10 +33,10 @@ static PRODUCERS: Family<'static> = gauge!(
     "Producer ids tracked by the replicas on this broker."
 );
 
-type Holds = fn(&LeaderState) -> bool;
+type LeaderPredicate = fn(&LeaderState) -> bool;
 
 /// Counts of the locally led partitions that satisfy each condition.
-static LEADER_GAUGES: [(Family<'static>, Holds); 5] = [
+static LEADER_GAUGES: [(Family<'static>, LeaderPredicate); 5] = [
     (
         gauge!(
             "leadercount",

@@ -17,9 +17,9 @@ static ERRORS: Family<'static> = Family::meter(
     "Error codes in responses, including NONE.",
 );
 
-type Of = fn(&Times) -> &Histogram;
+type HistogramOf = fn(&Times) -> &Histogram;
 
-static DISTRIBUTIONS: [(Distribution, Of); 8] = [
+static DISTRIBUTIONS: [(Distribution, HistogramOf); 8] = [
     (
         distribution!(
             "kafka_network_requestmetrics_totaltimems",

@@ -8,7 +8,7 @@ use milena_metrics::{Family, Kind, Label, Sink};
 use milena_tiered::store::{Operation, OperationCounts, StoreHealth};
 
 use crate::broker::Broker;
-use crate::counts::tiering::{Activity, Tiers, Traffic};
+use crate::counts::tiering::{Activity, TierStats, Traffic};
 
 type Column<T> = (Family<'static>, fn(&T) -> u64);
 
@@ -55,7 +55,7 @@ static METERS: [Column<Traffic>; 5] = [
     ),
 ];
 
-static GAUGES: [Column<Tiers>; 7] = [
+static GAUGES: [Column<TierStats>; 7] = [
     (
         Family::gauge(
             "kafka_server_brokertopicmetrics_remotecopylagbytes",
@@ -196,7 +196,7 @@ pub(super) fn collect(broker: &Broker, now: Instant, sink: &mut dyn Sink) {
     collect_store(&storage.health(), sink);
     let state = broker.view.counts.tiering.lock();
     let (total, topics) = (state.total, state.topics.clone());
-    let partitions: Vec<(Arc<str>, Tiers)> = state.partitions.values().cloned().collect();
+    let partitions: Vec<(Arc<str>, TierStats)> = state.partitions.values().cloned().collect();
     let (health, throttled) = (state.health.clone(), state.throttled(now));
     let (loading, idle_ratio) = (state.loading, state.idle_ratio);
     drop(state);

@@ -19,9 +19,9 @@ static PARTITIONS: Family = Family::own(
     "kafka_topic_partitions",
     "Partitions of a topic.",
 );
-type OfPartition = (Family<'static>, fn(&Shown<'_>) -> Option<f64>);
+type PartitionGauge = (Family<'static>, fn(&ExportedPartition<'_>) -> Option<f64>);
 /// The metrics of each partition.
-static OF_PARTITION: [OfPartition; 7] = [
+static PARTITION_GAUGES: [PartitionGauge; 7] = [
     (
         Family::own(
             Kind::Gauge,
@@ -84,7 +84,7 @@ static OF_PARTITION: [OfPartition; 7] = [
 ];
 
 /// A partition that this node exports.
-struct Shown<'a> {
+struct ExportedPartition<'a> {
     topic: &'a str,
     partition: i32,
     assigned: &'a Partition,
@@ -113,7 +113,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         }
     }
     let all = std::cell::LazyCell::new(|| shown(broker, &image, speaks));
-    for (family, value) in &OF_PARTITION {
+    for (family, value) in &PARTITION_GAUGES {
         if !sink.family(family) {
             continue;
         }
@@ -146,7 +146,7 @@ fn broker_info(broker: &Broker, image: &Image, sink: &mut dyn Sink) {
     }
 }
 
-fn shown<'a>(broker: &Broker, image: &'a Image, speaks: bool) -> Vec<Shown<'a>> {
+fn shown<'a>(broker: &Broker, image: &'a Image, speaks: bool) -> Vec<ExportedPartition<'a>> {
     let me = broker.view.node().0;
     let mut all = Vec::new();
     for topic in image.topics.by_name() {
@@ -158,7 +158,7 @@ fn shown<'a>(broker: &Broker, image: &'a Image, speaks: bool) -> Vec<Shown<'a>> 
             let id = milena_base::TopicIdPartition::new(topic.id, *partition);
             let hosted = leads.then(|| broker.partitions.hosted(id)).flatten();
             let offsets = hosted.map(|hosted| hosted.partition.offsets());
-            all.push(Shown {
+            all.push(ExportedPartition {
                 topic: &topic.name,
                 partition: *partition,
                 assigned,

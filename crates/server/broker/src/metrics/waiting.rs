@@ -3,14 +3,14 @@
 use milena_metrics::{Family, Label, Sink};
 
 use crate::broker::Broker;
-use crate::waiting::parked::{Delayed, DelayedOperation};
+use crate::waiting::parked::{DelayedCounts, DelayedOperation};
 
 static OPERATIONS: Family<'static> = Family::gauge(
     "kafka_server_delayedoperationpurgatory_numdelayedoperations",
     "kafka.server:type=DelayedOperationPurgatory,name=NumDelayedOperations",
     "Delayed requests.",
 );
-static CAUSES: Family<'static> = Family::gauge(
+static WATCH_ENTRIES: Family<'static> = Family::gauge(
     "kafka_server_delayedoperationpurgatory_purgatorysize",
     "kafka.server:type=DelayedOperationPurgatory,name=PurgatorySize",
     "Watch entries of delayed requests. A request that waits for two partitions counts twice.",
@@ -51,7 +51,7 @@ fn name(operation: DelayedOperation) -> Label<'static> {
 
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let delayed = broker.waiting.delayed();
-    let mut show = |family, value: fn(&Delayed) -> usize| {
+    let mut show = |family, value: fn(&DelayedCounts) -> usize| {
         if sink.family(family) {
             for (operation, delayed) in &delayed {
                 let labels = [("delayedOperation", name(*operation))];
@@ -60,7 +60,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         }
     };
     show(&OPERATIONS, |delayed| delayed.operations);
-    show(&CAUSES, |delayed| delayed.causes);
+    show(&WATCH_ENTRIES, |delayed| delayed.causes);
     let waits = &broker.view.counts.waits;
     if sink.family(&EXPIRED_FETCHES) {
         for (fetcher, count) in [

@@ -4,17 +4,17 @@ use milena_metrics::{Family, Kind, Label, Sink};
 
 use crate::broker::Broker;
 
-static CERTIFICATE_END: Family = Family::own(
+static CERTIFICATE_EXPIRY: Family = Family::own(
     Kind::Gauge,
     "kafka_certificate_expiry_timestamp_seconds",
     "Expiry time of a certificate that this node presents, in seconds since the Unix epoch.",
 );
-static DAYS_LEFT: Family = Family::own(
+static DAYS_UNTIL_FULL: Family = Family::own(
     Kind::Gauge,
     "kafka_log_directory_full_in_days",
     "Days until the disk of a log directory is full, at the rate of the last day. Infinite if it is not filling.",
 );
-static LETTERS_LOST: Family = Family::own(
+static DEAD_LETTERS_LOST: Family = Family::own(
     Kind::Counter,
     "kafka_consumergroup_dead_letters_lost_total",
     "Records that a share group gave up on and that could not be written as dead letters. The server log identifies \
@@ -24,7 +24,7 @@ static LETTERS_LOST: Family = Family::own(
 pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
     let counts = &broker.view.counts;
     let certificates = counts.certificates.all();
-    if !certificates.is_empty() && sink.family(&CERTIFICATE_END) {
+    if !certificates.is_empty() && sink.family(&CERTIFICATE_EXPIRY) {
         for shown in certificates {
             let labels = [
                 ("listener", Label::Text(&shown.listener)),
@@ -33,7 +33,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
             sink.series(&labels, shown.expires_at as f64);
         }
     }
-    if sink.family(&DAYS_LEFT) {
+    if sink.family(&DAYS_UNTIL_FULL) {
         for (index, dir) in broker.partitions.dirs.all().iter().enumerate() {
             if let Some(days) = counts.disks.days_left(index).filter(|_| !dir.is_offline()) {
                 let path = super::log_dirs::quoted(dir);
@@ -42,7 +42,7 @@ pub(super) fn collect(broker: &Broker, sink: &mut dyn Sink) {
         }
     }
     let lost = counts.letters.all();
-    if !lost.is_empty() && sink.family(&LETTERS_LOST) {
+    if !lost.is_empty() && sink.family(&DEAD_LETTERS_LOST) {
         for (group, records) in lost {
             sink.series(&[("consumergroup", Label::Text(&group))], records as f64);
         }

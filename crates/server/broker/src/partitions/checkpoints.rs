@@ -8,7 +8,7 @@ use milena_log::{Closed, Fault, LogDir};
 use super::hosted::{FutureReplica, Hosted};
 
 /// The checkpoint values of one partition in one directory.
-pub(crate) struct Row {
+pub(crate) struct CheckpointRow {
     pub hosted: Arc<Hosted>,
     /// Index of that directory.
     pub dir: usize,
@@ -16,7 +16,7 @@ pub(crate) struct Row {
     pub high_watermark: Offset,
 }
 
-impl Row {
+impl CheckpointRow {
     /// Returns `None` if the partition has left the directory since its offsets were read, because another may have its
     /// name now.
     pub(crate) fn entry(&self, offset: Offset) -> Option<(&TopicPartition, Offset)> {
@@ -25,38 +25,38 @@ impl Row {
     }
 }
 
-pub(crate) fn write_checkpoints(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+pub(crate) fn write_checkpoints(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     write_recovery_points(dir, rows)?;
     write_log_starts(dir, rows)?;
     write_cleaned_to(dir, rows)?;
     write_high_watermarks(dir, rows)
 }
 
-pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+pub(crate) fn write_recovery_points(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     dir.write_recovery_points(
         rows.iter()
             .filter_map(|row| row.entry(row.end.recovery_point)),
     )
 }
 
-pub(crate) fn write_log_starts(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+pub(crate) fn write_log_starts(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let moved = rows
         .iter()
         .filter(|row| row.end.is_tiered || row.end.log_start > row.end.first_segment_base);
     dir.write_log_starts(moved.filter_map(|row| row.entry(row.end.log_start)))
 }
 
-pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+pub(crate) fn write_high_watermarks(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     dir.write_high_watermarks(rows.iter().filter_map(|row| row.entry(row.high_watermark)))
 }
 
-pub(crate) fn write_cleaned_to(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+pub(crate) fn write_cleaned_to(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let here = rows.iter().filter(|row| row.hosted.dir() == row.dir);
     dir.write_cleaner_offsets(here.filter_map(|row| row.entry(row.hosted.cleaned_to()?)))
 }
 
 /// The rows of one directory's checkpoints, for these partitions.
-pub(crate) fn rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec<Row> {
+pub(crate) fn rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec<CheckpointRow> {
     let mut rows = Vec::new();
     for (_, hosted) in all {
         if hosted.dir() == dir {
@@ -69,7 +69,7 @@ pub(crate) fn rows(all: Vec<(TopicIdPartition, Arc<Hosted>)>, dir: usize) -> Vec
     rows
 }
 
-fn row(hosted: &Arc<Hosted>) -> Option<Row> {
+fn row(hosted: &Arc<Hosted>) -> Option<CheckpointRow> {
     let dir = hosted.dir();
     let end = hosted.partition.with_log(|log| Closed {
         log_start: log.log_start(),
@@ -78,7 +78,7 @@ fn row(hosted: &Arc<Hosted>) -> Option<Row> {
         is_tiered: log.options().tiering.is_some(),
         is_complete: false,
     })?;
-    Some(Row {
+    Some(CheckpointRow {
         hosted: hosted.clone(),
         dir,
         end,
@@ -86,9 +86,9 @@ fn row(hosted: &Arc<Hosted>) -> Option<Row> {
     })
 }
 
-fn future_row(hosted: &Arc<Hosted>, future: &FutureReplica) -> Row {
+fn future_row(hosted: &Arc<Hosted>, future: &FutureReplica) -> CheckpointRow {
     let reader = &future.reader;
-    Row {
+    CheckpointRow {
         hosted: hosted.clone(),
         dir: future.dir,
         end: Closed {

@@ -13,24 +13,24 @@ use milena_log::{Closed, Fault, Log, LogDir, Unsynced};
 use tracing::warn;
 
 use super::Partitions;
-use super::checkpoints::{Row, write_checkpoints};
+use super::checkpoints::{CheckpointRow, write_checkpoints};
 use super::dirs::Dir;
 use super::hosted::Hosted;
 
 /// Up to this many segments are synced individually, because a file system sync also waits for the writes of other
 /// processes.
-const EACH_ALONE_MAX: usize = 16;
+const INDIVIDUAL_SYNCS_MAX: usize = 16;
 
-struct Open {
+struct ClosingLog {
     hosted: Arc<Hosted>,
     dir: usize,
     high_watermark: Offset,
     log: Log,
 }
 
-impl Open {
-    fn row(hosted: Arc<Hosted>, dir: usize, high_watermark: Offset, end: Closed) -> Row {
-        Row {
+impl ClosingLog {
+    fn row(hosted: Arc<Hosted>, dir: usize, high_watermark: Offset, end: Closed) -> CheckpointRow {
+        CheckpointRow {
             hosted,
             dir,
             end,
@@ -38,21 +38,21 @@ impl Open {
         }
     }
 
-    fn close(self, now: Now) -> Result<Row, Fault> {
+    fn close(self, now: Now) -> Result<CheckpointRow, Fault> {
         let end = self.log.close(now)?;
-        Ok(Open::row(self.hosted, self.dir, self.high_watermark, end))
+        Ok(ClosingLog::row(self.hosted, self.dir, self.high_watermark, end))
     }
 
-    fn close_unsynced(self) -> Result<(Unsynced, Row), Fault> {
+    fn close_unsynced(self) -> Result<(Unsynced, CheckpointRow), Fault> {
         let unsynced = self.log.close_unsynced()?;
         let end = unsynced.closed;
-        let row = Open::row(self.hosted, self.dir, self.high_watermark, end);
+        let row = ClosingLog::row(self.hosted, self.dir, self.high_watermark, end);
         Ok((unsynced, row))
     }
 }
 
 /// Fails if the next start has to rebuild files that did not fit on the disk.
-fn check_complete(dir: &LogDir, rows: &[Row]) -> Result<(), Fault> {
+fn check_complete(dir: &LogDir, rows: &[CheckpointRow]) -> Result<(), Fault> {
     let incomplete = rows.iter().filter(|row| !row.end.is_complete).count();
     if incomplete == 0 {
         return Ok(());
@@ -74,7 +74,7 @@ impl Partitions {
         if !self.dirs.is_in_use() {
             return self.leave_as_found();
         }
-        let mut open: Vec<Vec<Open>> = Vec::new();
+        let mut open: Vec<Vec<ClosingLog>> = Vec::new();
         open.resize_with(self.dirs.all().len(), Vec::new);
         let silent = self.dirs.silent();
         let mut all = self.all_hosted();
@@ -86,7 +86,7 @@ impl Partitions {
             let future = future.and_then(|future| Some((future.dir, future.take_log()?)));
             let log = hosted.partition.take_log().map(|log| (hosted.dir(), log));
             for (dir, log) in log.into_iter().chain(future) {
-                open[dir].push(Open {
+                open[dir].push(ClosingLog {
                     hosted: hosted.clone(),
                     dir,
                     high_watermark: high_watermark.min(log.log_end()),
@@ -134,15 +134,15 @@ impl Partitions {
     }
 
     /// Closes all logs, continuing after a failure.
-    fn close_logs(&self, dir: &LogDir, logs: Vec<Open>, now: Now) -> Result<Vec<Row>, Fault> {
+    fn close_logs(&self, dir: &LogDir, logs: Vec<ClosingLog>, now: Now) -> Result<Vec<CheckpointRow>, Fault> {
         let dirty: usize = logs.iter().map(|open| open.log.dirty_segments()).sum();
-        if dirty <= EACH_ALONE_MAX || !dir.can_sync_file_system() {
+        if dirty <= INDIVIDUAL_SYNCS_MAX || !dir.can_sync_file_system() {
             let closed = self.side_by_side(logs, |open| open.close(now));
             return closed.into_iter().collect();
         }
         reached("many logs are closed together");
-        let written = self.side_by_side(logs, Open::close_unsynced);
-        let written: Vec<(Unsynced, Row)> = written.into_iter().collect::<Result<_, Fault>>()?;
+        let written = self.side_by_side(logs, ClosingLog::close_unsynced);
+        let written: Vec<(Unsynced, CheckpointRow)> = written.into_iter().collect::<Result<_, Fault>>()?;
         dir.sync()?;
         let mut placed = false;
         for (unsynced, _) in &written {

@@ -13,7 +13,7 @@ use milena_log::{Fault, Log, LogDir, LogOptions};
 use milena_metadata::MetadataVersion;
 use milena_protocol::AssignReplicasToDirsRequest;
 use milena_protocol::assign_replicas_to_dirs_request as assign;
-use milena_replica::AppendRefused;
+use milena_replica::AppendFailure;
 use tracing::{error, info, warn};
 
 use super::Partitions;
@@ -21,8 +21,8 @@ use crate::events::mailbox::Action;
 use crate::events::metadata::LifecycleEvent;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::MovesEvent;
-use crate::partitions::reclaim::Freeing;
-use crate::partitions::pace::Pace;
+use crate::partitions::reclaim::ReclaimedSpace;
+use crate::partitions::pace::IoHealth;
 use crate::partitions::reserve::{Reserve, ReservingDisk};
 
 /// A log gets its own log line only if recovery verified at least this many bytes of it.
@@ -46,12 +46,12 @@ pub struct Dir {
     /// Whether it is closed to new replicas (KIP-1066).
     cordoned: AtomicBool,
     /// Whether its device is responsive.
-    pub pace: Pace,
+    pub pace: IoHealth,
     /// Held by the thread that writes the directory's checkpoints.
     writing: Mutex<()>,
     pub(super) reserve: Arc<Reserve>,
     /// Held by the thread that makes room for `retention.on.full`.
-    pub(super) freeing: Mutex<Freeing>,
+    pub(super) freeing: Mutex<ReclaimedSpace>,
     /// The error of a sync that failed while a log was opened. Some callers only try again later, and then the
     /// operating system would report success for the pages that it has dropped.
     failed_sync: OnceLock<String>,
@@ -126,7 +126,7 @@ impl Dirs {
             failed_sync: OnceLock::new(),
             log_dir,
             cordoned: AtomicBool::new(false),
-            pace: Pace::default(),
+            pace: IoHealth::default(),
             writing: Mutex::default(),
         });
         Dirs {
@@ -364,7 +364,7 @@ impl Partitions {
                 hosted.partition.go_offline();
             }
         }
-        out.post(MovesEvent::Look);
+        out.post(MovesEvent::Check);
         out.post(LifecycleEvent::DirectoryFailed(dir.id));
         if !self.dirs.any_online() {
             let reason = "every log directory has failed".to_owned();
@@ -416,10 +416,10 @@ impl Partitions {
     }
 
     /// The error code and message for a rejected append.
-    pub(crate) fn refusal(&self, refused: AppendRefused, out: &mut Outbox) -> (ErrorCode, String) {
+    pub(crate) fn refusal(&self, refused: AppendFailure, out: &mut Outbox) -> (ErrorCode, String) {
         match refused {
-            AppendRefused::Refused(code, reason) => (code, reason),
-            AppendRefused::Fault(fault) => {
+            AppendFailure::Rejected(code, reason) => (code, reason),
+            AppendFailure::Fault(fault) => {
                 self.on_fault(fault, out);
                 (ErrorCode::KafkaStorageError, String::new())
             }

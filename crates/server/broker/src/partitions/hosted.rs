@@ -8,7 +8,7 @@ use milena_base::Offset;
 use milena_log::{Log, LogReader};
 use milena_replica::Partition;
 
-use crate::counts::topics::OfPartition;
+use crate::counts::topics::PartitionTraffic;
 use crate::view::topic_rules::TopicRules;
 
 /// A hosted partition and the settings derived from its topic's configuration.
@@ -25,7 +25,7 @@ pub struct Hosted {
     lag: AtomicI64,
     /// Whether the partition is no longer hosted here.
     is_removed: AtomicBool,
-    pub(crate) traffic: OfPartition,
+    pub(crate) traffic: PartitionTraffic,
 }
 
 impl Hosted {
@@ -34,7 +34,7 @@ impl Hosted {
         rules: TopicRules,
         dir: usize,
         cleaned_to: Option<Offset>,
-        traffic: OfPartition,
+        traffic: PartitionTraffic,
     ) -> Hosted {
         Hosted {
             partition,

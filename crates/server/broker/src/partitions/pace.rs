@@ -1,7 +1,7 @@
 //! Detects unresponsive log directories. An append normally writes to the page cache in microseconds, but a frozen,
 //! full or broken device can block it indefinitely, and it cannot be cancelled.
 //!
-//! A thread registers its I/O in a directory with [`Pace::begin`]. If I/O is in progress and none completes, the
+//! A thread registers its I/O in a directory with [`IoHealth::begin`]. If I/O is in progress and none completes, the
 //! directory is isolated in stages. First, its requests move to a dedicated thread. Then background work skips it.
 //! Finally, its partitions move to other leaders if possible.
 
@@ -25,52 +25,52 @@ use crate::stripes::{Stripes, key_of};
 /// this.
 const SLOW_AFTER: Duration = Duration::from_millis(20);
 /// After this long a directory is silent: it is reported in the log, and all mailboxes skip it.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// After this long the directory's partitions move to other leaders.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(30);
+const FAILOVER_AFTER: Duration = Duration::from_secs(30);
 /// How often to check whether other brokers can lead. The check scans all partitions.
 const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A longer gap between checks means that the whole process was paused, which says nothing about a device.
-const LOOKS_APART_MAX: Duration = Duration::from_secs(1);
+const CHECK_GAP_MAX: Duration = Duration::from_secs(1);
 
 const RESPONSIVE: u8 = 0;
 const SLOW: u8 = 1;
-const SILENT: u8 = 2;
+const STALLED: u8 = 2;
 
 /// Tracks the I/O in progress in one directory.
 #[derive(Default)]
-pub struct Pace {
-    calls: Stripes<Calls>,
+pub struct IoHealth {
+    calls: Stripes<IoCounts>,
     stage: AtomicU8,
 }
 
 #[derive(Default)]
-struct Calls {
+struct IoCounts {
     begun: AtomicU64,
     ended: AtomicU64,
 }
 
 /// A guard for I/O that may block on the device.
-pub struct Begun<'a>(&'a Calls);
+pub struct IoGuard<'a>(&'a IoCounts);
 
-impl Drop for Begun<'_> {
+impl Drop for IoGuard<'_> {
     fn drop(&mut self) {
         self.0.ended.fetch_add(1, Ordering::Release);
     }
 }
 
-impl Pace {
-    pub fn begin(&self) -> Begun<'_> {
+impl IoHealth {
+    pub fn begin(&self) -> IoGuard<'_> {
         self.begin_on(0)
     }
 
-    fn begin_on(&self, stripe: u64) -> Begun<'_> {
+    fn begin_on(&self, stripe: u64) -> IoGuard<'_> {
         let calls = self.calls.of(stripe);
         calls.begun.fetch_add(1, Ordering::Release);
-        Begun(calls)
+        IoGuard(calls)
     }
 
-    fn sum(&self, count: fn(&Calls) -> &AtomicU64) -> u64 {
+    fn sum(&self, count: fn(&IoCounts) -> &AtomicU64) -> u64 {
         let counts = self.calls.iter().map(count);
         counts.map(|count| count.load(Ordering::Acquire)).sum()
     }
@@ -82,13 +82,13 @@ impl Pace {
 
     /// Whether all threads should avoid the directory.
     pub fn is_silent(&self) -> bool {
-        self.stage.load(Ordering::Acquire) >= SILENT
+        self.stage.load(Ordering::Acquire) >= STALLED
     }
 }
 
 /// The state of a directory at the last check.
 #[derive(Clone, Copy, Default)]
-struct Seen {
+struct DirState {
     ended: u64,
     was_idle: bool,
     /// Since when I/O has been in progress with none completing.
@@ -98,18 +98,18 @@ struct Seen {
 }
 
 /// Monitors all directories. The I/O layer drives it, because it owns the clock.
-pub struct PaceWatch {
+pub struct IoWatchdog {
     partitions: Arc<Partitions>,
-    seen: Vec<Seen>,
+    seen: Vec<DirState>,
     last_look: Instant,
     /// Whether this broker asked to be fenced because no directory is responsive.
     gave_way: bool,
 }
 
-impl PaceWatch {
-    pub fn new(partitions: Arc<Partitions>) -> PaceWatch {
-        PaceWatch {
-            seen: vec![Seen::default(); partitions.dirs.all().len()],
+impl IoWatchdog {
+    pub fn new(partitions: Arc<Partitions>) -> IoWatchdog {
+        IoWatchdog {
+            seen: vec![DirState::default(); partitions.dirs.all().len()],
             partitions,
             last_look: Instant::ZERO,
             gave_way: false,
@@ -119,7 +119,7 @@ impl PaceWatch {
     /// Checks all directories and returns whether any I/O is in progress. Call it every few milliseconds while that is
     /// true, and occasionally otherwise.
     pub fn look(&mut self, now: Now, out: &mut Outbox) -> bool {
-        let stood_still = now.mono.since(self.last_look) > LOOKS_APART_MAX;
+        let stood_still = now.mono.since(self.last_look) > CHECK_GAP_MAX;
         self.last_look = now.mono;
         let partitions = self.partitions.clone();
         for (index, dir) in partitions.dirs.all().iter().enumerate() {
@@ -127,11 +127,11 @@ impl PaceWatch {
             let is_idle = dir.pace.sum(|calls| &calls.begun) == ended;
             let seen = &mut self.seen[index];
             if is_idle || seen.was_idle || ended != seen.ended || stood_still {
-                *seen = Seen {
+                *seen = DirState {
                     ended,
                     was_idle: is_idle,
                     since: now.mono,
-                    next_failover_check: now.mono + GIVEN_UP_AFTER,
+                    next_failover_check: now.mono + FAILOVER_AFTER,
                 };
             }
             self.judge(index, now, out);
@@ -145,20 +145,20 @@ impl PaceWatch {
         let dir = self.partitions.dirs.get(index);
         let seen = &mut self.seen[index];
         let stage = match now.mono.since(seen.since) {
-            silence if silence >= SILENT_AFTER => SILENT,
+            silence if silence >= STALLED_AFTER => STALLED,
             silence if silence >= SLOW_AFTER => SLOW,
             _ => RESPONSIVE,
         };
         let path = dir.log_dir.path().display();
         let before = dir.pace.stage.swap(stage, Ordering::AcqRel);
-        if before < SILENT && stage == SILENT {
+        if before < STALLED && stage == STALLED {
             warn!(
                 "log directory {path} has not responded for {} s: writes to it are blocked, while other directories \
                  are still served; check its device",
-                SILENT_AFTER.as_secs()
+                STALLED_AFTER.as_secs()
             );
         }
-        if before == SILENT && stage < SILENT {
+        if before == STALLED && stage < STALLED {
             let suffix = if dir.is_offline() {
                 "; it stays offline until the next restart"
             } else {
@@ -166,7 +166,7 @@ impl PaceWatch {
             };
             info!("log directory {path} is responding again{suffix}");
             if std::mem::take(&mut self.gave_way) {
-                out.post(LifecycleEvent::GivesWay(false));
+                out.post(LifecycleEvent::DisksStalled(false));
             }
         } else if now.mono >= seen.next_failover_check {
             seen.next_failover_check = now.mono + FAILOVER_CHECK_INTERVAL;
@@ -202,7 +202,7 @@ impl PaceWatch {
             warn!(
                 "all log directories are unresponsive: other brokers lead the partitions until one recovers"
             );
-            out.post(LifecycleEvent::GivesWay(true));
+            out.post(LifecycleEvent::DisksStalled(true));
         }
     }
 }
@@ -237,12 +237,12 @@ impl Partitions {
     }
 
     /// Like [`Partitions::begin_in`], but returns `None` if the directory is silent.
-    pub(crate) fn begin_unless_silent(&self, hosted: &Hosted) -> Option<Begun<'_>> {
+    pub(crate) fn begin_unless_silent(&self, hosted: &Hosted) -> Option<IoGuard<'_>> {
         (!self.is_silent(hosted)).then(|| self.begin_in(hosted))
     }
 
     /// Registers I/O in a partition's directory that may block on the device.
-    pub(crate) fn begin_in(&self, hosted: &Hosted) -> Begun<'_> {
+    pub(crate) fn begin_in(&self, hosted: &Hosted) -> IoGuard<'_> {
         let pace = &self.dirs.get(hosted.dir()).pace;
         pace.begin_on(key_of(hosted.partition.id))
     }

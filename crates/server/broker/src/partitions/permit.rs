@@ -8,8 +8,8 @@ use milena_base::{ErrorCode, Now};
 use milena_log::AppendOrigin;
 use milena_records::ValidBatch;
 use milena_replica::{
-    AppendRefused, Appended, FetchNote, FollowerFetched, Partition, PartitionRead, ReadResult,
-    ReadRefused, TransactionCheck,
+    AppendFailure, Appended, FollowerFetch, FollowerFetchResult, Partition, PartitionRead, ReadResult,
+    ReadFailure, TransactionCheck,
 };
 
 use crate::events::caller::{Caller, Operation, Resource};
@@ -51,12 +51,12 @@ impl<'a> ReadPermit<'a> {
         self,
         partition: &Partition,
         request: PartitionRead,
-    ) -> Result<ReadResult, ReadRefused> {
+    ) -> Result<ReadResult, ReadFailure> {
         if self
             .topic
             .is_some_and(|topic| topic != partition.name.topic)
         {
-            return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
+            return Err(ReadFailure::Code(ErrorCode::TopicAuthorizationFailed));
         }
         partition.read(request)
     }
@@ -66,11 +66,11 @@ impl<'a> ReadPermit<'a> {
         self,
         partition: &Partition,
         request: PartitionRead,
-        note: &FetchNote,
+        note: &FollowerFetch,
         now: Now,
-    ) -> Result<(ReadResult, FollowerFetched), ReadRefused> {
+    ) -> Result<(ReadResult, FollowerFetchResult), ReadFailure> {
         if self.topic.is_some() {
-            return Err(ReadRefused::Code(ErrorCode::TopicAuthorizationFailed));
+            return Err(ReadFailure::Code(ErrorCode::TopicAuthorizationFailed));
         }
         partition.read_as_follower(request, note, now)
     }
@@ -97,9 +97,9 @@ impl<'a> WritePermit<'a> {
         acks_all: bool,
         txn_check: TransactionCheck,
         now: Now,
-    ) -> Result<Appended, AppendRefused> {
+    ) -> Result<Appended, AppendFailure> {
         if self.topic != partition.name.topic {
-            return Err(AppendRefused::Refused(
+            return Err(AppendFailure::Rejected(
                 ErrorCode::TopicAuthorizationFailed,
                 String::new(),
             ));

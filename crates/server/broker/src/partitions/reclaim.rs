@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use milena_base::{Instant, Now, Timestamp, TopicIdPartition, Uuid};
 use milena_log::{Dropped, Fault, remove_files};
-use milena_replica::AppendRefused;
+use milena_replica::AppendFailure;
 use tracing::warn;
 
 use super::Partitions;
@@ -28,7 +28,7 @@ const TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 /// The files that were removed from a log directory, and whose space has not appeared yet.
 #[derive(Debug, Default)]
-pub(super) struct Freeing {
+pub(super) struct ReclaimedSpace {
     bytes: u64,
     /// The time and the directory's space before the first of these files was removed.
     since: Instant,
@@ -38,7 +38,7 @@ pub(super) struct Freeing {
     timeouts: u32,
 }
 
-impl Freeing {
+impl ReclaimedSpace {
     fn add(&mut self, bytes: u64, before: Usage, now: Instant) {
         if self.bytes == 0 {
             (self.since, self.before, self.is_synced) = (now, before, false);
@@ -100,9 +100,9 @@ impl Partitions {
         id: TopicIdPartition,
         hosted: &Hosted,
         now: Now,
-        append: impl Fn() -> Result<T, AppendRefused>,
-    ) -> Result<T, AppendRefused> {
-        let is_full = |appended: &Result<T, AppendRefused>| matches!(appended, Err(AppendRefused::Fault(fault)) if fault.is_full());
+        append: impl Fn() -> Result<T, AppendFailure>,
+    ) -> Result<T, AppendFailure> {
+        let is_full = |appended: &Result<T, AppendFailure>| matches!(appended, Err(AppendFailure::Fault(fault)) if fault.is_full());
         let appended = append();
         if !is_full(&appended) {
             return appended;
@@ -121,7 +121,7 @@ impl Partitions {
                 return appended;
             }
             let made = self.reclaim(&droppable, index, &mut freeing, now);
-            if !made.map_err(AppendRefused::Fault)? {
+            if !made.map_err(AppendFailure::Fault)? {
                 return appended;
             }
         }
@@ -132,7 +132,7 @@ impl Partitions {
         &self,
         droppable: &BTreeSet<Uuid>,
         index: usize,
-        freeing: &mut Freeing,
+        freeing: &mut ReclaimedSpace,
         now: Now,
     ) -> Result<bool, Fault> {
         let dir = self.dirs.get(index);

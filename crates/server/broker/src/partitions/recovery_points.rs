@@ -12,11 +12,11 @@ use crate::events::reply::Outbox;
 
 /// The log directories in which a truncation has gone below a recovery point.
 #[derive(Default)]
-pub(crate) struct Lowered(BTreeSet<usize>);
+pub(crate) struct LoweredRecoveryPoints(BTreeSet<usize>);
 
-impl Lowered {
-    pub(crate) fn in_dir(dir: usize) -> Lowered {
-        Lowered(BTreeSet::from([dir]))
+impl LoweredRecoveryPoints {
+    pub(crate) fn in_dir(dir: usize) -> LoweredRecoveryPoints {
+        LoweredRecoveryPoints(BTreeSet::from([dir]))
     }
 
     /// Runs a truncation.
@@ -32,7 +32,7 @@ impl Lowered {
 
 impl Partitions {
     /// Writes the recovery points of these directories, once for all partitions that were truncated.
-    pub(crate) fn write_lowered(&self, lowered: &Lowered, out: &mut Outbox) {
+    pub(crate) fn write_lowered(&self, lowered: &LoweredRecoveryPoints, out: &mut Outbox) {
         if lowered.0.is_empty() || planted(Plant::OldRecoveryPoint) {
             return;
         }

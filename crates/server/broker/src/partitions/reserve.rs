@@ -1,7 +1,7 @@
 //! Reserves space in each log directory, so that a full disk does not stop the node.
 //!
 //! Each directory has a file of `log.dir.reserve.bytes`, which Apache Kafka ignores. When the disk is full, records are
-//! rejected, but the file shrinks to make room for other writes. Each [`Use`] stops at its own level, so the last
+//! rejected, but the file shrinks to make room for other writes. Each [`Purpose`] stops at its own level, so the last
 //! quarter is left for the metadata log, however many partitions there are. Client records never use the reserve, and
 //! are accepted again only when the file can be fully restored. A few empty files reserve inodes in the same way.
 //!
@@ -51,7 +51,7 @@ pub(crate) struct ReserveSize {
 
 /// What a write is for. The value is the number of eighths of the reserve that it must leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum Purpose {
     /// The metadata log and the quorum's state.
     Metadata = 0,
     /// Checkpoints, renames, and files that replace others. They need little or no further space.
@@ -216,7 +216,7 @@ impl Reserve {
     }
 
     /// The part of the reserve that this use must leave.
-    fn floor(&self, used: Use) -> u64 {
+    fn floor(&self, used: Purpose) -> u64 {
         self.bytes() / 8 * used as u64
     }
 
@@ -226,7 +226,7 @@ impl Reserve {
     }
 
     /// Shrinks the file by one step. Returns false if this use may take no more.
-    fn release(&self, used: Use) -> bool {
+    fn release(&self, used: Purpose) -> bool {
         let (len, mut kept) = self.kept();
         let floor = self.floor(used);
         if len <= floor {
@@ -240,7 +240,7 @@ impl Reserve {
 
     /// Fails if this use may not take `len` bytes of a full disk. Without this check, it could take the rest of each
     /// piece that was released for a more important one.
-    fn admit(&self, used: Use, len: u64) -> io::Result<()> {
+    fn admit(&self, used: Purpose, len: u64) -> io::Result<()> {
         let floor = self.floor(used);
         if floor == 0 || !self.is_full() {
             return Ok(());
@@ -259,10 +259,10 @@ impl Reserve {
     }
 
     /// Removes one of the empty files. Returns false if this use may take no more.
-    fn release_spare(&self, used: Use) -> bool {
+    fn release_spare(&self, used: Purpose) -> bool {
         let count = match used {
-            Use::Metadata => SPARE_FILES,
-            Use::Maintenance => SPARE_FILES / 2,
+            Purpose::Metadata => SPARE_FILES,
+            Purpose::Maintenance => SPARE_FILES / 2,
             _ => return false,
         };
         let is_released = (0..count).any(|index| self.disk.remove_file(&self.spare(index)).is_ok());
@@ -282,8 +282,8 @@ impl Reserve {
     }
 
     /// Creates a file or directory. Partitions get a new inode only while all spare ones exist.
-    fn create<T>(&self, used: Use, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
-        if !matches!(used, Use::Metadata | Use::Maintenance) {
+    fn create<T>(&self, used: Purpose, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        if !matches!(used, Purpose::Metadata | Purpose::Maintenance) {
             let restored = self.restore_spares();
             if let Some(error) = restored.err().filter(is_full) {
                 self.note_full(&error);
@@ -304,7 +304,7 @@ impl Reserve {
     }
 
     /// Runs a write. If the disk is full, the reserve shrinks to make room, as far as this use allows.
-    fn write_or_release<T>(&self, used: Use, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    fn write_or_release<T>(&self, used: Purpose, work: impl Fn() -> io::Result<T>) -> io::Result<T> {
         self.retry(work, || self.release(used))
     }
 

@@ -12,8 +12,8 @@ const BACKOFF: Duration = Duration::from_secs(1);
 /// While memory is short, a result that no request has claimed for this long is dropped.
 const UNCLAIMED_TIME: Duration = Duration::from_secs(5);
 /// The limits of the results that are kept. The newest one is kept whatever its size.
-const KEPT_BYTES_MAX: usize = 16 << 20;
-const KEPT_MAX: usize = 1024;
+const RETAINED_BYTES_MAX: usize = 16 << 20;
+const RETAINED_MAX: usize = 1024;
 /// The maximum number of reads in progress.
 const PENDING_MAX: usize = 1024;
 
@@ -91,7 +91,7 @@ impl Downloads {
         self.pending.remove(&key);
         self.remove(key);
         let finished = Finished { result, at: now };
-        while self.bytes + finished.bytes() > KEPT_BYTES_MAX || self.finished.len() >= KEPT_MAX {
+        while self.bytes + finished.bytes() > RETAINED_BYTES_MAX || self.finished.len() >= RETAINED_MAX {
             let oldest = self.finished.iter().min_by_key(|(_, finished)| finished.at);
             let Some(oldest) = oldest.map(|(key, _)| *key) else {
                 break;

@@ -4,21 +4,21 @@ use std::sync::Arc;
 
 use milena_base::{Now, Offset, Timestamp, TopicIdPartition};
 use milena_log::{FoundOffset, LogReader};
-use milena_replica::{LookedUpBy, Lookup, LookupResult, ReadRefused};
+use milena_replica::{LookupRequester, Lookup, LookupResult, ReadFailure};
 
-use super::pieces::{Piece, Unreadable};
+use super::pieces::{SegmentRange, RemoteReadError};
 use super::reads::RemoteReads;
 use super::spawn::spawn;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 
-pub(crate) type LookupOutcome = Result<Option<LookupResult>, ReadRefused>;
+pub(crate) type LookupOutcome = Result<Option<LookupResult>, ReadFailure>;
 
 /// A lookup that has to search remote storage.
 pub(crate) struct RemoteLookup {
     hosted: Arc<Hosted>,
     lookup: Lookup,
-    by: LookedUpBy,
+    by: LookupRequester,
     leader_epoch: i32,
 }
 
@@ -27,7 +27,7 @@ impl RemoteLookup {
     pub fn of(
         hosted: &Arc<Hosted>,
         lookup: Lookup,
-        by: LookedUpBy,
+        by: LookupRequester,
         leader_epoch: i32,
     ) -> Option<RemoteLookup> {
         let (partition, log) = (&hosted.partition, hosted.partition.reader());
@@ -56,7 +56,7 @@ impl RemoteReads {
     ) {
         let (reads, hosted) = (self.clone(), lookup.hosted.clone());
         let dir = hosted.dir();
-        let callback = move |result: Result<LookupOutcome, Unreadable>, now: Now, out: &mut Outbox| {
+        let callback = move |result: Result<LookupOutcome, RemoteReadError>, now: Now, out: &mut Outbox| {
             let outcome = result.unwrap_or_else(|error| {
                 reads.report(&hosted, "look up an offset in remote storage", &error, now);
                 Err(error.code().into())
@@ -66,7 +66,7 @@ impl RemoteReads {
         spawn(dir, self.clone().search(lookup), callback, out);
     }
 
-    async fn search(self: Arc<Self>, request: RemoteLookup) -> Result<LookupOutcome, Unreadable> {
+    async fn search(self: Arc<Self>, request: RemoteLookup) -> Result<LookupOutcome, RemoteReadError> {
         let partition = &request.hosted.partition;
         loop {
             let log = LogReader::clone(&partition.reader());
@@ -91,10 +91,10 @@ impl RemoteReads {
         log: &LogReader,
         time: Timestamp,
         to: Offset,
-    ) -> Result<Option<FoundOffset>, Unreadable> {
+    ) -> Result<Option<FoundOffset>, RemoteReadError> {
         let mut from = log.log_start();
         while from < to {
-            let Piece { segment, end } = self.piece(id, log, from)?;
+            let SegmentRange { segment, end } = self.piece(id, log, from)?;
             if segment.max_timestamp >= time {
                 let found = self.storage()?.find_timestamp(&segment, time, from).await?;
                 if let Some(found) = found.filter(|found| found.offset < end) {
@@ -112,7 +112,7 @@ impl RemoteReads {
         id: TopicIdPartition,
         log: &LogReader,
         to: Offset,
-    ) -> Result<Option<FoundOffset>, Unreadable> {
+    ) -> Result<Option<FoundOffset>, RemoteReadError> {
         let (mut from, mut largest) = (log.log_start(), Timestamp::NONE);
         while from < to {
             let piece = self.piece(id, log, from)?;

@@ -6,7 +6,7 @@ use milena_tiered::{Catalog, RemoteError, SegmentMetadata};
 
 /// Why remote records cannot be read now.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Unreadable {
+pub(crate) enum RemoteReadError {
     #[error("this broker has no remote storage")]
     NoStorage,
     #[error("the remote log metadata is not loaded yet")]
@@ -17,18 +17,18 @@ pub(crate) enum Unreadable {
     Remote(#[from] RemoteError),
 }
 
-impl Unreadable {
+impl RemoteReadError {
     /// The error for a client. It is never OFFSET_OUT_OF_RANGE, after which a consumer would reset its position.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Unreadable::NotLoaded
-            | Unreadable::NoSegment(_)
-            | Unreadable::Remote(RemoteError::Busy) => ErrorCode::ReplicaNotAvailable,
-            Unreadable::NoStorage | Unreadable::Remote(RemoteError::Local(_)) => {
+            RemoteReadError::NotLoaded
+            | RemoteReadError::NoSegment(_)
+            | RemoteReadError::Remote(RemoteError::Busy) => ErrorCode::ReplicaNotAvailable,
+            RemoteReadError::NoStorage | RemoteReadError::Remote(RemoteError::Local(_)) => {
                 ErrorCode::KafkaStorageError
             }
-            Unreadable::Remote(RemoteError::Corrupt { .. }) => ErrorCode::CorruptMessage,
-            Unreadable::Remote(_) => ErrorCode::UnknownServerError,
+            RemoteReadError::Remote(RemoteError::Corrupt { .. }) => ErrorCode::CorruptMessage,
+            RemoteReadError::Remote(_) => ErrorCode::UnknownServerError,
         }
     }
 
@@ -36,31 +36,31 @@ impl Unreadable {
     pub fn is_ordinary(&self) -> bool {
         matches!(
             self,
-            Unreadable::NotLoaded | Unreadable::Remote(RemoteError::Busy)
+            RemoteReadError::NotLoaded | RemoteReadError::Remote(RemoteError::Busy)
         )
     }
 }
 
 /// The part of a remote segment that belongs to a replica's log.
-pub(super) struct Piece {
+pub(super) struct SegmentRange {
     pub segment: SegmentMetadata,
     /// The offset after the part. The segment is longer if an unclean election has discarded its last records.
     pub end: Offset,
 }
 
-impl Piece {
+impl SegmentRange {
     /// The piece that holds `offset`.
     pub fn at(
         catalog: &Catalog,
         id: TopicIdPartition,
         log: &LogReader,
         offset: Offset,
-    ) -> Result<Piece, Unreadable> {
-        let remote = catalog.log(id).ok_or(Unreadable::NotLoaded)?;
+    ) -> Result<SegmentRange, RemoteReadError> {
+        let remote = catalog.log(id).ok_or(RemoteReadError::NotLoaded)?;
         let piece = remote.piece_at(&log.epochs(), offset);
-        let (entry, end) = piece.ok_or(Unreadable::NoSegment(offset))?;
+        let (entry, end) = piece.ok_or(RemoteReadError::NoSegment(offset))?;
         let segment = remote.metadata(entry);
-        Ok(Piece { segment, end })
+        Ok(SegmentRange { segment, end })
     }
 }
 
@@ -74,8 +74,8 @@ mod tests {
     fn no_failure_resets_a_consumer() {
         let missing = RemoteError::Store(StoreError::NotFound("key".into()));
         for failure in [
-            Unreadable::NoStorage,
-            Unreadable::NoSegment(Offset(1)),
+            RemoteReadError::NoStorage,
+            RemoteReadError::NoSegment(Offset(1)),
             missing.into(),
         ] {
             assert_ne!(failure.code(), ErrorCode::OffsetOutOfRange);

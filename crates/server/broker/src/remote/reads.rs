@@ -10,10 +10,10 @@ use bytes::Bytes;
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_log::{LogReader, ReadError};
-use milena_metrics::Recent;
+use milena_metrics::WindowedStat;
 use milena_quota::{Rate, Windows};
 use milena_records::batches;
-use milena_replica::{PartitionRead, ReadResult, ReadRefused};
+use milena_replica::{PartitionRead, ReadResult, ReadFailure};
 use milena_tiered::{
     RecordRange, RemoteError, RemoteRecords, RemoteStorage, SegmentMetadata, StoreError,
 };
@@ -22,7 +22,7 @@ use tracing::warn;
 use super::Remote;
 pub(crate) use super::downloads::ReadKey;
 use super::downloads::{Download, Downloads};
-use super::pieces::{Piece, Unreadable};
+use super::pieces::{SegmentRange, RemoteReadError};
 use super::spawn::spawn;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
@@ -80,7 +80,7 @@ pub struct RemoteReads {
     /// The bytes that count toward `remote.log.manager.fetch.max.bytes.per.second` (KIP-956).
     rate: Mutex<Rate>,
     windows: Windows,
-    pub(crate) throttle_time_ms: Recent,
+    pub(crate) throttle_time_ms: WindowedStat,
     quiet_until: Mutex<Instant>,
 }
 
@@ -98,7 +98,7 @@ impl RemoteReads {
             waiting: Arc::downgrade(waiting),
             downloads: Mutex::default(),
             rate: Mutex::default(),
-            throttle_time_ms: Recent::default(),
+            throttle_time_ms: WindowedStat::default(),
             windows: Windows {
                 count: window("num").max(1) as usize,
                 each: Duration::from_secs(window("size.seconds").max(1) as u64),
@@ -112,8 +112,8 @@ impl RemoteReads {
         self.downloads.lock().expect("no panic while held")
     }
 
-    pub(super) fn storage(&self) -> Result<&RemoteStorage, Unreadable> {
-        self.remote.storage.as_deref().ok_or(Unreadable::NoStorage)
+    pub(super) fn storage(&self) -> Result<&RemoteStorage, RemoteReadError> {
+        self.remote.storage.as_deref().ok_or(RemoteReadError::NoStorage)
     }
 
     pub(super) fn piece(
@@ -121,9 +121,9 @@ impl RemoteReads {
         id: TopicIdPartition,
         log: &LogReader,
         offset: Offset,
-    ) -> Result<Piece, Unreadable> {
+    ) -> Result<SegmentRange, RemoteReadError> {
         self.storage()?;
-        Piece::at(&self.remote.catalog, id, log, offset)
+        SegmentRange::at(&self.remote.catalog, id, log, offset)
     }
 
     /// How long a fetch waits for a remote read.
@@ -136,9 +136,9 @@ impl RemoteReads {
     pub(crate) fn read(
         self: &Arc<Self>,
         mut read: ConsumerRead<'_>,
-        local: impl Fn(PartitionRead) -> Result<ReadResult, ReadRefused>,
+        local: impl Fn(PartitionRead) -> Result<ReadResult, ReadFailure>,
         out: &mut Outbox,
-    ) -> Result<(ReadResult, Option<RemoteRead>), ReadRefused> {
+    ) -> Result<(ReadResult, Option<RemoteRead>), ReadFailure> {
         loop {
             let mut result = local(read.request)?;
             let Some(bound) = result.remote_bound else {
@@ -197,8 +197,8 @@ impl RemoteReads {
             hosted.partition.id,
             LogReader::clone(&hosted.partition.reader()),
         );
-        let failed = |error: Unreadable| RemoteRead::Failed(self.failed(hosted, &error, now));
-        let Piece { segment, end } = self.piece(id, &log, range.offset).map_err(failed)?;
+        let failed = |error: RemoteReadError| RemoteRead::Failed(self.failed(hosted, &error, now));
+        let SegmentRange { segment, end } = self.piece(id, &log, range.offset).map_err(failed)?;
         let key = ReadKey {
             partition: id,
             offset: range.offset,
@@ -254,7 +254,7 @@ impl RemoteReads {
         next: Option<SegmentMetadata>,
         range: RecordRange,
         cached: Option<RemoteRecords>,
-    ) -> Result<Download, Unreadable> {
+    ) -> Result<Download, RemoteReadError> {
         let records = match cached {
             Some(records) => records,
             None => {
@@ -285,7 +285,7 @@ impl RemoteReads {
         log: &LogReader,
         mut from: Offset,
         to: Offset,
-    ) -> Result<Vec<(i64, Offset)>, Unreadable> {
+    ) -> Result<Vec<(i64, Offset)>, RemoteReadError> {
         let mut aborted = Vec::new();
         loop {
             if from >= log.local_start() {
@@ -297,7 +297,7 @@ impl RemoteReads {
                     return Ok(aborted);
                 }
             }
-            let Piece { segment, end } = self.piece(id, log, from)?;
+            let SegmentRange { segment, end } = self.piece(id, log, from)?;
             if !segment.is_txn_index_empty {
                 let all = self.storage()?.aborted(&segment).await?;
                 for txn in all
@@ -320,7 +320,7 @@ impl RemoteReads {
         &self,
         key: ReadKey,
         hosted: &Hosted,
-        result: Result<Download, Unreadable>,
+        result: Result<Download, RemoteReadError>,
         now: Now,
         out: &mut Outbox,
     ) {
@@ -332,7 +332,7 @@ impl RemoteReads {
     }
 
     /// Counts and logs a failed read, and returns its error code.
-    fn failed(&self, hosted: &Hosted, error: &Unreadable, now: Now) -> ErrorCode {
+    fn failed(&self, hosted: &Hosted, error: &RemoteReadError, now: Now) -> ErrorCode {
         if !error.is_ordinary() {
             hosted.traffic.remote_fetches.one();
             hosted.traffic.failed_remote_fetches.one();
@@ -342,7 +342,7 @@ impl RemoteReads {
     }
 
     /// Logs a failure, unless another one was logged recently.
-    pub(crate) fn report(&self, hosted: &Hosted, what: &str, error: &Unreadable, now: Now) {
+    pub(crate) fn report(&self, hosted: &Hosted, what: &str, error: &RemoteReadError, now: Now) {
         let mut quiet_until = self.quiet_until.lock().expect("no panic while held");
         if !error.is_ordinary() && now.mono >= *quiet_until {
             *quiet_until = now.mono + WARN_INTERVAL;

@@ -7,7 +7,7 @@ use milena_log::RemoteState;
 use milena_tiered::{IndexKind, RemoteError};
 
 use super::Remote;
-use super::pieces::Unreadable;
+use super::pieces::RemoteReadError;
 
 /// The leader epochs and producers at the end of the segment that holds `offset` in `epoch`.
 pub(crate) async fn state_after(
@@ -15,12 +15,12 @@ pub(crate) async fn state_after(
     id: TopicIdPartition,
     epoch: Epoch,
     offset: Offset,
-) -> Result<RemoteState, Unreadable> {
-    let storage = remote.storage.as_deref().ok_or(Unreadable::NoStorage)?;
-    let log = remote.catalog.log(id).ok_or(Unreadable::NotLoaded)?;
+) -> Result<RemoteState, RemoteReadError> {
+    let storage = remote.storage.as_deref().ok_or(RemoteReadError::NoStorage)?;
+    let log = remote.catalog.log(id).ok_or(RemoteReadError::NotLoaded)?;
     let segment = log
         .segment_at(epoch, offset)
-        .ok_or(Unreadable::NoSegment(offset))?;
+        .ok_or(RemoteReadError::NoSegment(offset))?;
     let epochs = storage.index(&segment, IndexKind::LeaderEpoch).await?;
     let producers = storage.index(&segment, IndexKind::ProducerSnapshot).await?;
     let end = segment.end_offset + 1;

@@ -20,18 +20,18 @@ use milena_coordinator::Owner;
 
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
-use crate::events::replication::{CatchUpEvent, FollowersEvent, Following, Leader};
+use crate::events::replication::{CatchUpEvent, FollowersEvent, FollowerAssignment, Leader};
 use crate::events::reply::Outbox;
 pub use catch_up::CatchUp;
-use copier::{Copier, Role};
+use copier::{ReplicaFetcher, Role};
 
 /// The replicas delegated to the catch-up mailbox.
 #[derive(Default)]
-struct Behind(BTreeMap<TopicIdPartition, Leader>);
+struct OutOfSyncReplicas(BTreeMap<TopicIdPartition, Leader>);
 
-impl Behind {
+impl OutOfSyncReplicas {
     /// Applies a replica's metadata, and returns the update for the catch-up mailbox, if any.
-    fn update(&mut self, following: Following) -> Option<(TopicIdPartition, Option<Leader>)> {
+    fn update(&mut self, following: FollowerAssignment) -> Option<(TopicIdPartition, Option<Leader>)> {
         let id = following.id;
         let behind = following.leader.filter(|_| !following.in_sync);
         let before = match behind {
@@ -50,26 +50,26 @@ impl Behind {
 
 /// The mailbox that fetches for in-sync replicas.
 pub struct Followers {
-    copier: Copier,
-    behind: Behind,
+    copier: ReplicaFetcher,
+    behind: OutOfSyncReplicas,
     stopped: bool,
 }
 
 impl Followers {
     fn new(broker: Broker, owner: Owner) -> Followers {
         Followers {
-            copier: Copier::new(broker, Role::InSync, owner),
-            behind: Behind::default(),
+            copier: ReplicaFetcher::new(broker, Role::InSync, owner),
+            behind: OutOfSyncReplicas::default(),
             stopped: false,
         }
     }
 
-    fn assign(&mut self, all: Vec<Following>, now: Now, out: &mut Outbox) {
+    fn assign(&mut self, all: Vec<FollowerAssignment>, now: Now, out: &mut Outbox) {
         let for_other: Vec<_> = all.iter().filter_map(|f| self.behind.update(*f)).collect();
         if !for_other.is_empty() {
             out.post(CatchUpEvent::Assigned(for_other));
         }
-        let here = |f: Following| (f.id, f.leader.filter(|_| f.in_sync));
+        let here = |f: FollowerAssignment| (f.id, f.leader.filter(|_| f.in_sync));
         self.follow_all(all.into_iter().map(here), now, out);
     }
 
@@ -133,8 +133,8 @@ mod tests {
     const FIRST: Leader = (BrokerId(2), Epoch(3));
     const SECOND: Leader = (BrokerId(1), Epoch(4));
 
-    fn following(leader: Option<Leader>, in_sync: bool) -> Following {
-        Following {
+    fn following(leader: Option<Leader>, in_sync: bool) -> FollowerAssignment {
+        FollowerAssignment {
             id: ID,
             leader,
             in_sync,
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_lagging_replica_stays_in_the_catch_up_mailbox_until_it_has_caught_up() {
-        let mut behind = Behind::default();
+        let mut behind = OutOfSyncReplicas::default();
         assert_eq!(behind.update(following(Some(FIRST), true)), None);
         assert_eq!(
             behind.update(following(Some(FIRST), false)),
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_replica_that_caught_up_with_an_earlier_leader_is_still_behind() {
-        let mut behind = Behind::default();
+        let mut behind = OutOfSyncReplicas::default();
         behind.update(following(Some(FIRST), false));
         behind.update(following(Some(SECOND), false));
         assert_eq!(behind.take(ID, FIRST.1), None);

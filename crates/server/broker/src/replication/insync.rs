@@ -24,7 +24,7 @@ use crate::partitions::hosted::Hosted;
 use crate::view::View;
 
 /// The retry backoff after no response or a top-level error (50 ms, as in Kafka).
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The request timeout.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -239,7 +239,7 @@ impl InSync {
     }
 
     fn again(&mut self, proposals: Proposals, now: Now) {
-        self.not_before = now.mono + PAUSE;
+        self.not_before = now.mono + RETRY_BACKOFF;
         for (id, proposal) in proposals {
             // An already queued proposal is based on newer metadata, so it wins. Without any, the leader would wait
             // forever.
@@ -294,7 +294,7 @@ impl Mailbox for InSync {
 
     fn step(&mut self, event: InSyncEvent, now: Now, out: &mut Outbox) {
         match event {
-            InSyncEvent::Look(id) => self.look(id, now, out),
+            InSyncEvent::Check(id) => self.look(id, now, out),
             // A late response to an earlier request would end a proposal that the controller can still commit.
             InSyncEvent::Response(number, _) if number != self.request_number => {}
             InSyncEvent::Response(_, response) => self.on_response(&response, now, out),

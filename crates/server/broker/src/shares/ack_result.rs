@@ -12,7 +12,7 @@ pub(crate) type PartitionErrors = Vec<(TopicIdPartition, ErrorCode)>;
 /// Receives the results.
 pub(crate) type AckCallback = Box<dyn FnOnce(PartitionErrors, Now, &mut Outbox) + Send>;
 
-struct Open {
+struct AckState {
     missing: usize,
     results: PartitionErrors,
     callback: Option<AckCallback>,
@@ -21,7 +21,7 @@ struct Open {
 /// One partition's pending part of the response.
 pub(crate) struct AckResult {
     id: TopicIdPartition,
-    state: Arc<Mutex<Open>>,
+    state: Arc<Mutex<AckState>>,
 }
 
 impl fmt::Debug for AckResult {
@@ -33,7 +33,7 @@ impl fmt::Debug for AckResult {
 impl AckResult {
     /// Creates one for each partition. `callback` is called with all their results and those in `known`.
     pub fn of_each(ids: &[TopicIdPartition], known: PartitionErrors, callback: AckCallback) -> Vec<AckResult> {
-        let state = Arc::new(Mutex::new(Open {
+        let state = Arc::new(Mutex::new(AckState {
             missing: ids.len(),
             results: known,
             callback: Some(callback),

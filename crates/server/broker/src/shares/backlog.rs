@@ -10,7 +10,7 @@ use milena_protocol::ReadShareGroupStateRequest;
 use milena_protocol::Str;
 use milena_protocol::read_share_group_state_request::PartitionData as ReadState;
 use milena_protocol::read_share_group_state_response::PartitionResult as StateRead;
-use milena_share::{Backlog, SharePartition, Tally};
+use milena_share::{Backlog, SharePartition, RecordCount};
 
 use super::Shares;
 use super::batches::time_at;
@@ -25,15 +25,15 @@ use crate::remote::lookups::LookupOutcome;
 /// How long a request to the share coordinator is retried.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A [`Tally`] and the timestamp of its first record, if that record is still in the log.
+/// A [`RecordCount`] and the timestamp of its first record, if that record is still in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Dated {
-    pub tally: Tally,
+pub(crate) struct DatedCount {
+    pub tally: RecordCount,
     pub first_made: Option<Timestamp>,
 }
 
 /// Ready, locked, delayed and dead records.
-pub(crate) type BacklogCounts = [Dated; 4];
+pub(crate) type BacklogCounts = [DatedCount; 4];
 
 /// The callback that receives the computed backlog.
 pub(crate) type BacklogCallback = Box<dyn FnOnce(Result<BacklogCounts, ErrorCode>, &mut Outbox) + Send>;
@@ -75,7 +75,7 @@ impl Shares {
         let until = now.mono + COORDINATOR_TIMEOUT;
         let (shares, place) = (self.clone(), of.clone());
         let callback = move |read: Result<StateRead, ErrorCode>, out: &mut Outbox| match read {
-            Ok(read) => out.actions.push(Action::Deferred(Box::new(Stored {
+            Ok(read) => out.actions.push(Action::Deferred(Box::new(StoredState {
                 shares,
                 of: place,
                 hosted,
@@ -91,7 +91,7 @@ impl Shares {
 
 fn dated(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
     let tallies = [backlog.ready, backlog.locked, backlog.delayed, backlog.dead];
-    tallies.map(|tally| Dated {
+    tallies.map(|tally| DatedCount {
         tally,
         first_made: tally
             .first
@@ -100,7 +100,7 @@ fn dated(hosted: &Hosted, backlog: Backlog) -> BacklogCounts {
 }
 
 /// The stored state of a share partition from which no member is fetching.
-struct Stored {
+struct StoredState {
     shares: Arc<Shares>,
     of: SharePartition,
     hosted: Arc<Hosted>,
@@ -109,13 +109,13 @@ struct Stored {
     callback: BacklogCallback,
 }
 
-impl fmt::Debug for Stored {
+impl fmt::Debug for StoredState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the state of {}", self.of)
     }
 }
 
-impl Deferred for Stored {
+impl Deferred for StoredState {
     fn dir(&self) -> Option<usize> {
         Some(self.hosted.dir())
     }
@@ -136,7 +136,7 @@ impl Deferred for Stored {
     }
 }
 
-impl Stored {
+impl StoredState {
     fn count(self, found: Option<LookupOutcome>, now: Now, out: &mut Outbox) {
         let rules = self.shares.rules(&self.of.group);
         let partitions = &self.shares.waiting.partitions;

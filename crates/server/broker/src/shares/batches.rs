@@ -18,13 +18,13 @@ const NOT_BEFORE: &str = "not-before";
 const NOT_BEFORE_BYTES_MAX: usize = 1024;
 
 /// The complete batches of a slice.
-pub(super) struct Scanned {
+pub(super) struct ScannedBatches {
     pub batches: Vec<LogBatch>,
     /// The position of each batch in the slice.
     positions: Vec<u32>,
 }
 
-impl Scanned {
+impl ScannedBatches {
     /// The part of the slice that contains these batches.
     pub fn cut(&self, slice: &FileSlice, (first, last): (usize, usize)) -> FileSlice {
         let begins = self.positions[first];
@@ -37,8 +37,8 @@ impl Scanned {
 }
 
 /// Reads batch headers until they cover `records_max` visible records from the offset `from` on.
-pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result<Scanned> {
-    let mut scanned = Scanned {
+pub(super) fn scan(read: &ReadResult, from: i64, records_max: i64) -> io::Result<ScannedBatches> {
+    let mut scanned = ScannedBatches {
         batches: Vec::new(),
         positions: Vec::new(),
     };
@@ -100,7 +100,7 @@ pub(super) fn time_at(partition: &Partition, offset: i64) -> Option<Timestamp> {
 }
 
 /// The offsets of the records that have a `not-before` header, each with its value in milliseconds since the epoch.
-pub(super) fn not_before(slice: &FileSlice, scanned: &Scanned, from: i64) -> Vec<(i64, i64)> {
+pub(super) fn not_before(slice: &FileSlice, scanned: &ScannedBatches, from: i64) -> Vec<(i64, i64)> {
     let Some(last) = scanned.batches.len().checked_sub(1) else {
         return Vec::new();
     };

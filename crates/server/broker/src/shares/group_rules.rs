@@ -9,23 +9,23 @@ use milena_protocol::Str;
 use milena_replica::{Isolation, ReadFrom};
 use milena_share::{DeliveryRules, state_bytes_max};
 
-use crate::view::remembered::Remembered;
+use crate::view::remembered::MetadataMemo;
 use crate::view::{View, configs};
 
 /// The first level of `share.version` that supports dead letters (KIP-1191).
 const DEAD_LETTERS_FROM: i16 = 2;
 
 /// A cache of the rules of recently used groups.
-pub(crate) struct AllRules {
+pub(crate) struct GroupRulesCache {
     view: Arc<View>,
-    known: Remembered<Arc<GroupRules>>,
+    known: MetadataMemo<Arc<GroupRules>>,
 }
 
-impl AllRules {
-    pub fn new(view: Arc<View>) -> AllRules {
-        AllRules {
+impl GroupRulesCache {
+    pub fn new(view: Arc<View>) -> GroupRulesCache {
+        GroupRulesCache {
             view,
-            known: Remembered::default(),
+            known: MetadataMemo::default(),
         }
     }
 
@@ -56,7 +56,7 @@ impl GroupRules {
         let config = layers.current();
         let settings = GroupSettings::resolve(config, &own);
         // Stored values were checked when they were set.
-        let settings = settings.or_else(|_| GroupSettings::resolve(config, &configs::Own::new()));
+        let settings = settings.or_else(|_| GroupSettings::resolve(config, &configs::Overrides::new()));
         let settings = settings.expect("the broker's own values are good");
         let text = |key| match settings.value(key) {
             Some(Value::String(text)) => text.clone(),

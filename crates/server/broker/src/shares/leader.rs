@@ -13,15 +13,15 @@ use milena_protocol::read_share_group_state_request::PartitionData as ReadState;
 use milena_protocol::read_share_group_state_response::PartitionResult as StateRead;
 use milena_protocol::write_share_group_state_request::PartitionData as WriteState;
 use milena_protocol::{ReadShareGroupStateRequest, Str, WriteShareGroupStateRequest};
-use milena_replica::{Isolation, LookedUpBy, Lookup, ReadRefused};
+use milena_replica::{Isolation, LookupRequester, Lookup, ReadFailure};
 use milena_share::{
-    Acknowledgement, Batches, DeadLetter, Deliveries, SharePartition, StateWrite, Tally,
+    Acknowledgement, Batches, DeadLetter, Deliveries, SharePartition, StateWrite, RecordCount,
 };
 use tracing::warn;
 
 use super::ack_result::AckResult;
 use super::dead_letters::DeadLetterWrite;
-use super::group_rules::{AllRules, GroupRules};
+use super::group_rules::{GroupRulesCache, GroupRules};
 use super::waiting_fetch::WaitingFetch;
 use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
@@ -32,7 +32,7 @@ use crate::partitions::hosted::Hosted;
 use crate::remote::lookups::{LookupOutcome, RemoteLookup};
 use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
-use crate::waiting::parked::{Cause, Parked, Place, WaiterId};
+use crate::waiting::parked::{WatchKey, Parked, ParkedSlot, WaiterId};
 
 /// How long a request to the share coordinator is retried before an acknowledgement fails.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
@@ -40,7 +40,7 @@ const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 /// A condition that persists is logged at most this often per share partition.
 const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-const START_BY: LookedUpBy = LookedUpBy::Consumer(Isolation::ReadUncommitted);
+const START_LOOKUP_REQUESTER: LookupRequester = LookupRequester::Consumer(Isolation::ReadUncommitted);
 
 /// See [`Inner::purge_at`].
 const PURGE_AT_MIN: usize = 64;
@@ -48,9 +48,9 @@ const PURGE_AT_MIN: usize = 64;
 /// The lifecycle of a share partition on this broker.
 enum Phase {
     Loading,
-    Leads(Box<Deliveries>),
+    Active(Box<Deliveries>),
     /// Another broker leads, or the group has left. Later requests go to a new [`ShareLeader`] or fail.
-    Over(ErrorCode),
+    Closed(ErrorCode),
 }
 
 struct Inner {
@@ -89,7 +89,7 @@ impl Inner {
 /// All share partitions that this broker leads, and the rules of their groups.
 pub(crate) struct Registry {
     pub leaders: Mutex<BTreeMap<SharePartition, Arc<ShareLeader>>>,
-    pub rules: AllRules,
+    pub rules: GroupRulesCache,
     pub remote: Arc<RemoteReads>,
 }
 
@@ -161,7 +161,7 @@ impl Deferred for LeaderTask {
 struct Watch(Arc<ShareLeader>);
 
 impl Parked for Watch {
-    fn look_again(&self, _: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, _: &ParkedSlot<'_>, out: &mut Outbox) {
         self.0.mark_changed();
         if self.0.waiting_fetches() > 0 || self.0.check_leadership().is_err() {
             self.0.post(Event::Retry, out);
@@ -172,7 +172,7 @@ impl Parked for Watch {
 struct Timer(Arc<ShareLeader>);
 
 impl Parked for Timer {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             self.0.inner().timer = None;
             self.0.post(Event::Retry, out);
@@ -213,7 +213,7 @@ impl ShareLeader {
             changes: AtomicU64::new(0),
         });
         let watch = Arc::new(Watch(leader.clone()));
-        let causes = vec![Cause::Partition(leader.id)];
+        let causes = vec![WatchKey::Partition(leader.id)];
         let watch = waiting.leave(watch, None, causes, Instant::NEVER, out);
         leader.inner().watch = Some(watch);
         leader.read_state(now, out);
@@ -292,7 +292,7 @@ impl ShareLeader {
     pub fn with<T>(&self, work: impl FnOnce(&mut Deliveries, &GroupRules) -> T) -> Option<T> {
         let rules = self.rules();
         match &mut self.inner().phase {
-            Phase::Leads(deliveries) => Some(work(deliveries, &rules)),
+            Phase::Active(deliveries) => Some(work(deliveries, &rules)),
             _ => None,
         }
     }
@@ -302,19 +302,19 @@ impl ShareLeader {
     pub fn admit_fetch(&self) -> bool {
         let mut inner = self.inner();
         match &inner.phase {
-            Phase::Over(_) => false,
-            Phase::Leads(deliveries) if inner.is_closing && !deliveries.is_saved() => {
+            Phase::Closed(_) => false,
+            Phase::Active(deliveries) if inner.is_closing && !deliveries.is_saved() => {
                 inner.reloads = true;
                 true
             }
-            Phase::Loading | Phase::Leads(_) => !inner.is_closing,
+            Phase::Loading | Phase::Active(_) => !inner.is_closing,
         }
     }
 
     /// The error for requests after the share partition has ended.
     pub fn refusal(&self) -> Option<ErrorCode> {
         match &self.inner().phase {
-            Phase::Over(code) => Some(*code),
+            Phase::Closed(code) => Some(*code),
             _ => None,
         }
     }
@@ -332,9 +332,9 @@ impl ShareLeader {
         let counts = &self.waiting.partitions.view.counts;
         let mut inner = self.inner();
         let outcome = match &mut inner.phase {
-            Phase::Leads(deliveries) => deliveries.acknowledge(member, all, &rules.deliveries, now),
+            Phase::Active(deliveries) => deliveries.acknowledge(member, all, &rules.deliveries, now),
             Phase::Loading => Err(ErrorCode::InvalidRecordState),
-            Phase::Over(code) => Err(*code),
+            Phase::Closed(code) => Err(*code),
         };
         if outcome.is_ok() {
             counts.shares.acknowledged(all);
@@ -393,7 +393,7 @@ impl ShareLeader {
         let mut inner = self.inner();
         if matches!(inner.phase, Phase::Loading) {
             inner.state_epoch = read.state_epoch;
-            inner.phase = Phase::Leads(Box::new(deliveries));
+            inner.phase = Phase::Active(Box::new(deliveries));
         }
         drop(inner);
         self.mark_changed();
@@ -409,7 +409,7 @@ impl ShareLeader {
                 "Acknowledgements fail because the share coordinator cannot store them: {}.", cause.name()
             );
         }
-        if let Phase::Leads(deliveries) = &mut inner.phase {
+        if let Phase::Active(deliveries) = &mut inner.phase {
             let is_stored = error == ErrorCode::None;
             deliveries.written(number, is_stored, &rules.deliveries, now);
         }
@@ -433,7 +433,7 @@ impl ShareLeader {
     /// Stops leading the share partition, and fails the pending acknowledgements with `code`.
     pub fn end(&self, code: ErrorCode, now: Now, out: &mut Outbox) {
         let mut inner = self.inner();
-        inner.phase = Phase::Over(code);
+        inner.phase = Phase::Closed(code);
         let results = std::mem::take(&mut inner.pending_acks);
         let parked = [inner.watch.take(), inner.timer.take().map(|(_, id)| id)];
         drop(inner);
@@ -465,7 +465,7 @@ impl ShareLeader {
 
     /// Logs that delivery is paused, if it is.
     fn warn_if_paused(&self, inner: &mut Inner, rules: &GroupRules, now: Now) {
-        let Phase::Leads(deliveries) = &inner.phase else {
+        let Phase::Active(deliveries) = &inner.phase else {
             return;
         };
         let start_offset = deliveries.start();
@@ -492,7 +492,7 @@ impl ShareLeader {
         let rules = self.rules();
         let mut inner = self.inner();
         let state_epoch = inner.state_epoch;
-        let Phase::Leads(deliveries) = &mut inner.phase else {
+        let Phase::Active(deliveries) = &mut inner.phase else {
             return;
         };
         deliveries.expire(&rules.deliveries, now);
@@ -600,7 +600,7 @@ pub(super) fn remote_start_lookup(
     rules: &GroupRules,
     now: Now,
 ) -> Option<RemoteLookup> {
-    let search = RemoteLookup::of(hosted, start_lookup(rules.reset, now), START_BY, epoch.0);
+    let search = RemoteLookup::of(hosted, start_lookup(rules.reset, now), START_LOOKUP_REQUESTER, epoch.0);
     search.filter(|_| read.start_offset == -1)
 }
 
@@ -617,8 +617,8 @@ pub(super) fn deliveries_of(
     let start = match read.start_offset {
         -1 => match first_offset(at, rules.reset, found, now) {
             Ok(first) => first,
-            Err(ReadRefused::Code(code)) => return Err(code),
-            Err(ReadRefused::Fault(fault)) => {
+            Err(ReadFailure::Code(code)) => return Err(code),
+            Err(ReadFailure::Fault(fault)) => {
                 partitions.on_fault(fault, out);
                 return Err(ErrorCode::KafkaStorageError);
             }
@@ -626,7 +626,7 @@ pub(super) fn deliveries_of(
         start => start,
     };
     let batches = Batches::of(read.state_batches.iter().map(Into::into), start);
-    let dead = Tally::from_wire(read.dead_records, read.first_dead);
+    let dead = RecordCount::from_wire(read.dead_records, read.first_dead);
     let rules = &rules.deliveries;
     Ok(Deliveries::load(start, &batches, dead, rules, now))
 }
@@ -637,8 +637,8 @@ fn first_offset(
     reset: OffsetReset,
     found: Option<LookupOutcome>,
     now: Now,
-) -> Result<i64, ReadRefused> {
-    let look = |lookup| hosted.partition.look_up(lookup, START_BY, epoch.0);
+) -> Result<i64, ReadFailure> {
+    let look = |lookup| hosted.partition.look_up(lookup, START_LOOKUP_REQUESTER, epoch.0);
     let found = match found.unwrap_or_else(|| look(start_lookup(reset, now)))? {
         None => look(Lookup::Latest)?,
         found => found,

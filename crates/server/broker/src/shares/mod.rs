@@ -23,7 +23,7 @@ use crate::events::reply::{ConnectionId, Outbox};
 use crate::remote::reads::RemoteReads;
 use crate::waiting::Waiting;
 use ack_result::{AckResult, PartitionErrors, AckCallback};
-use group_rules::{AllRules, GroupRules};
+use group_rules::{GroupRulesCache, GroupRules};
 use leader::{Registry, ShareLeader};
 use sessions::{Member, Sessions};
 use waiting_fetch::{FetchCallback, ShareFetchParameters, ShareFetchResult, WaitingFetch};
@@ -49,7 +49,7 @@ impl Shares {
             registry: Arc::new(Registry {
                 leaders: Mutex::default(),
                 remote,
-                rules: AllRules::new(waiting.partitions.view.clone()),
+                rules: GroupRulesCache::new(waiting.partitions.view.clone()),
             }),
             waiting,
             sessions: Sessions::new(sessions_max.max(0) as usize),
@@ -204,15 +204,15 @@ impl Shares {
 }
 
 /// Ends the sessions of a closed connection.
-struct HungUp(Arc<Shares>, ConnectionId);
+struct CloseSessions(Arc<Shares>, ConnectionId);
 
-impl std::fmt::Debug for HungUp {
+impl std::fmt::Debug for CloseSessions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the end of {:?}", self.1)
     }
 }
 
-impl Deferred for HungUp {
+impl Deferred for CloseSessions {
     fn dir(&self) -> Option<usize> {
         Some(0)
     }
@@ -228,6 +228,6 @@ impl Shares {
     /// Handles a closed connection. If it had share sessions, the caller must run the returned task.
     pub fn hung_up(self: &Arc<Self>, connection: ConnectionId) -> Option<Action> {
         let is_used = !self.sessions.of_connection(connection).is_empty();
-        is_used.then(|| Action::Deferred(Box::new(HungUp(self.clone(), connection))))
+        is_used.then(|| Action::Deferred(Box::new(CloseSessions(self.clone(), connection))))
     }
 }

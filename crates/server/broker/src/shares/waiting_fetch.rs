@@ -6,7 +6,7 @@ use std::time::Duration;
 use milena_base::{ErrorCode, Instant, Now, Offset, TopicIdPartition};
 use milena_disk::FileSlice;
 use milena_protocol::Str;
-use milena_replica::{PartitionRead, ReadResult, ReadRefused};
+use milena_replica::{PartitionRead, ReadResult, ReadFailure};
 use milena_share::{AcquireRequest, Acquired, Acquisition};
 
 use super::batches::{not_before, scan};
@@ -19,7 +19,7 @@ use crate::events::reply::{ConnectionId, Outbox};
 use crate::partitions::permit::ReadPermit;
 use crate::remote::reads::{ConsumerRead, ReadKey, RemoteRead};
 use crate::waiting::Waiting;
-use crate::waiting::parked::{DelayedOperation, Parked, Place, WaiterId};
+use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot, WaiterId};
 
 /// After this many reads without a deliverable record, a fetch yields its thread and continues later.
 const READS_MAX: usize = 16;
@@ -100,7 +100,7 @@ impl Deferred for Expired {
 struct Deadline(Arc<WaitingFetch>);
 
 impl Parked for Deadline {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             out.actions
                 .push(Action::Deferred(Box::new(Expired(self.0.clone()))));
@@ -269,7 +269,7 @@ impl WaitingFetch {
         request: PartitionRead,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<(ReadResult, Option<ReadKey>), ReadRefused> {
+    ) -> Result<(ReadResult, Option<ReadKey>), ReadFailure> {
         let read = ConsumerRead {
             hosted: &leader.hosted,
             request,
@@ -349,9 +349,9 @@ impl WaitingFetch {
             let (read, remote) = match WaitingFetch::read(permit, leader, request, now, out) {
                 Ok(read) => read,
                 // The log has just been trimmed, or is shorter than it was under an earlier leader.
-                Err(ReadRefused::Code(ErrorCode::OffsetOutOfRange)) => return Ok(None),
-                Err(ReadRefused::Code(code)) => return Err(code),
-                Err(ReadRefused::Fault(fault)) => {
+                Err(ReadFailure::Code(ErrorCode::OffsetOutOfRange)) => return Ok(None),
+                Err(ReadFailure::Code(code)) => return Err(code),
+                Err(ReadFailure::Fault(fault)) => {
                     self.waiting.partitions.on_fault(fault, out);
                     return Err(ErrorCode::KafkaStorageError);
                 }

@@ -17,7 +17,7 @@ use super::{StartError, refuse, unmounted};
 use milena_node_dirs::format::OLD_META;
 use milena_node_dirs::metadata_log::metadata_partition_dir;
 
-pub(super) struct Owned {
+pub(super) struct LockedDirs {
     /// The directories of `log.dirs`, in order. A failed one has no real id.
     pub dirs: Vec<(Uuid, LogDir)>,
     /// The metadata log directory, if it is not one of `log.dirs`.
@@ -35,7 +35,7 @@ pub(super) fn own_dirs(
     disk: &Arc<dyn Disk>,
     prng: &mut Prng,
     now: Now,
-) -> Result<Owned, StartError> {
+) -> Result<LockedDirs, StartError> {
     let mut paths: Vec<PathBuf> = config.log_dirs().to_vec();
     let metadata = config.metadata_log_dir().to_path_buf();
     let extra = !paths.contains(&metadata);
@@ -49,7 +49,7 @@ pub(super) fn own_dirs(
     let locked = paths.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
     let cluster_id = check(config, &**disk, &locked)?;
     unmounted::check_empty(config, disk, &locked, now)?;
-    let mut owned = Owned {
+    let mut owned = LockedDirs {
         dirs: Vec::new(),
         metadata_only: None,
         cluster_id,

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use milena_auth::ServerLogins;
 use milena_config::NodeConfig;
 
-use super::{Bound, StartError};
+use super::{HostInfo, StartError};
 use crate::view::peer_logins::derived;
 
 /// The SASL logins of each listener, in the order of `listeners`. `None` for a listener without SASL.
 pub(super) fn of_listeners(
     config: &NodeConfig,
-    bound: &Bound,
+    bound: &HostInfo,
 ) -> Result<Vec<Option<Arc<ServerLogins>>>, StartError> {
     let listeners = config
         .listeners()

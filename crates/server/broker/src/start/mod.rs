@@ -50,7 +50,7 @@ use crate::view::peer_logins::{PeerLogins, derived};
 use crate::view::settings::ListenerKind;
 use crate::view::settings::{ListenerSettings, Settings};
 use crate::view::threads::Threads;
-use dirs::{Owned, own_dirs};
+use dirs::{LockedDirs, own_dirs};
 use milena_node_dirs::metadata_log::{self, MetadataLog, MetadataLogOptions};
 use parts::{Context, Prepared};
 
@@ -86,7 +86,7 @@ fn refuse<T>(reason: impl Into<String>) -> Result<T, StartError> {
 
 /// Host facts that the I/O layer provides.
 #[derive(Clone, Debug)]
-pub struct Bound {
+pub struct HostInfo {
     /// The bound ports, in the order of `listeners`. Port 0 is replaced by the actual port.
     pub ports: Vec<u16>,
     /// The machine's name, for listeners that name no host.
@@ -104,7 +104,7 @@ pub struct Bound {
 /// Opens everything that a node needs. The initial effects (an election, the first records) are put in `out`.
 pub fn start(
     config: NodeConfig,
-    bound: &Bound,
+    bound: &HostInfo,
     disk: Arc<dyn Disk>,
     seed: u64,
     now: Now,
@@ -212,7 +212,7 @@ fn own_dirs_with_reserves(
     disk: Arc<dyn Disk>,
     prng: &mut Prng,
     now: Now,
-) -> Result<(Arc<ReservingDisk>, Owned), StartError> {
+) -> Result<(Arc<ReservingDisk>, LockedDirs), StartError> {
     let mut paths = config.log_dirs().to_vec();
     paths.push(config.metadata_log_dir().to_path_buf());
     let size = ReserveSize {
@@ -260,7 +260,7 @@ const FORWARDING_KEY: &str = "forwarding key";
 
 fn settings(
     config: &NodeConfig,
-    bound: &Bound,
+    bound: &HostInfo,
     cluster_id: &str,
     peer_logins: PeerLogins,
 ) -> Settings {
@@ -342,7 +342,7 @@ fn moves_at_once(config: &NodeConfig) -> usize {
     set.unwrap_or(config.log_dirs().len())
 }
 
-fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
+fn listeners(config: &NodeConfig, bound: &HostInfo) -> Vec<ListenerSettings> {
     let advertised = config.advertised_broker_listeners();
     let controllers = config.advertised_controller_listeners();
     let rows = config
@@ -382,7 +382,7 @@ fn listeners(config: &NodeConfig, bound: &Bound) -> Vec<ListenerSettings> {
 fn registration(
     config: &NodeConfig,
     settings: &Settings,
-    owned: &Owned,
+    owned: &LockedDirs,
     prng: &mut Prng,
     previous_broker_epoch: i64,
 ) -> Registration {
@@ -465,7 +465,7 @@ fn positive_ms(ms: i64) -> Option<Duration> {
     (ms > 0).then(|| Duration::from_millis(ms as u64))
 }
 
-fn raft_config(config: &NodeConfig, settings: &Settings, owned: &Owned) -> RaftConfig {
+fn raft_config(config: &NodeConfig, settings: &Settings, owned: &LockedDirs) -> RaftConfig {
     let controllers = settings
         .listeners
         .iter()

@@ -39,7 +39,7 @@ pub(super) fn check_empty(
     let formatted = locked.iter().filter(|dir| dir.meta().is_some());
     let formatted: Vec<&LogDir> = formatted.collect();
     let reason = match image.cluster.broker(config.node_id().0) {
-        Some(_) => Missing::of(&image, config, &**disk, &formatted).reason(locked),
+        Some(_) => MissingPartitions::of(&image, config, &**disk, &formatted).reason(locked),
         None if formatted.iter().any(|dir| holds_partitions(dir)) => {
             reached("an empty log directory, and no metadata that tells of this node");
             Some("this node's metadata log does not show which partitions it held".to_owned())
@@ -76,19 +76,19 @@ pub(super) fn check_alone(
 
 /// This node's partitions whose directory is missing.
 #[derive(Default)]
-struct Missing {
+struct MissingPartitions {
     count: usize,
     example: Option<TopicPartition>,
     /// The ids of the missing directories.
     ids: BTreeSet<Uuid>,
 }
 
-impl Missing {
-    fn of(image: &Image, config: &NodeConfig, disk: &dyn Disk, here: &[&LogDir]) -> Missing {
+impl MissingPartitions {
+    fn of(image: &Image, config: &NodeConfig, disk: &dyn Disk, here: &[&LogDir]) -> MissingPartitions {
         let node = config.node_id().0;
         let ids = here.iter().filter_map(|dir| dir.meta()?.directory_id);
         let ids: BTreeSet<Uuid> = ids.collect();
-        let mut missing = Missing::default();
+        let mut missing = MissingPartitions::default();
         for topic in image.topics.iter() {
             for (index, partition) in &topic.partitions {
                 let Some(id) = partition.directory(node) else {

@@ -1,13 +1,13 @@
 //! Tracks a partition's end offset by this node's clock, to estimate append times independently of producer timestamps.
 
 /// The maximum number of samples per partition. Beyond it, older samples are thinned out.
-const SEEN_MAX: usize = 32;
+const SAMPLES_MAX: usize = 32;
 /// An append time is precise enough if it is known to ten seconds, or to a tenth of the record's age.
 const EXACT_MS: i64 = 10_000;
 
 /// An interval, in milliseconds since the Unix epoch, during which the end offset was `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct Sample {
     end: i64,
     from: i64,
     until: i64,
@@ -15,16 +15,16 @@ struct Seen {
 
 /// A partition's end offset samples. Both the offsets and the times increase.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Growth(Vec<Seen>);
+pub struct EndOffsetHistory(Vec<Sample>);
 
 /// When a record was appended, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Appended {
+pub(crate) struct AppendTime {
     pub at: i64,
     pub is_exact: bool,
 }
 
-impl Growth {
+impl EndOffsetHistory {
     /// The most recently observed end offset.
     pub fn end(&self) -> Option<i64> {
         self.0.last().map(|seen| seen.end)
@@ -43,7 +43,7 @@ impl Growth {
         }
         match self.0.last_mut() {
             Some(last) if last.end == end => last.until = last.until.max(now),
-            _ => self.0.push(Seen {
+            _ => self.0.push(Sample {
                 end,
                 from: now,
                 until: now,
@@ -61,7 +61,7 @@ impl Growth {
         let before = next.checked_sub(1).map(|before| self.0[before]);
         let at = timestamp.min(after.from);
         let at = before.map_or(at, |before| at.max(before.until));
-        let seen = |end| Seen {
+        let seen = |end| Sample {
             end,
             from: at,
             until: at,
@@ -85,12 +85,12 @@ impl Growth {
     }
 
     /// When the record at `offset` was appended, or `None` if it does not exist yet.
-    pub(crate) fn appended(&self, offset: i64, now: i64) -> Option<Appended> {
+    pub(crate) fn appended(&self, offset: i64, now: i64) -> Option<AppendTime> {
         let next = self.0.partition_point(|seen| seen.end <= offset);
         let after = self.0.get(next)?;
         let Some(before) = next.checked_sub(1).map(|before| self.0[before]) else {
             // The record predates the first sample.
-            return Some(Appended {
+            return Some(AppendTime {
                 at: after.from,
                 is_exact: false,
             });
@@ -99,20 +99,20 @@ impl Growth {
         let (records, span) = (after.end - before.end, after.from - before.until);
         let share = (offset - before.end) as f64 + 0.5;
         let at = before.until + (span as f64 * share / records as f64) as i64;
-        Some(Appended {
+        Some(AppendTime {
             at,
             is_exact: span <= EXACT_MS.max((now - at) / 10),
         })
     }
 
     fn thin_out(&mut self) {
-        if self.0.len() <= SEEN_MAX {
+        if self.0.len() <= SAMPLES_MAX {
             return;
         }
         let mut place = 0;
         self.0.retain(|_| {
             place += 1;
-            place > SEEN_MAX / 2 || place % 2 == 1
+            place > SAMPLES_MAX / 2 || place % 2 == 1
         });
     }
 }
@@ -121,14 +121,14 @@ impl Growth {
 mod tests {
     use super::*;
 
-    fn at(growth: &Growth, offset: i64, now: i64) -> (i64, bool) {
+    fn at(growth: &EndOffsetHistory, offset: i64, now: i64) -> (i64, bool) {
         let appended = growth.appended(offset, now).unwrap();
         (appended.at, appended.is_exact)
     }
 
     #[test]
     fn an_append_time_is_interpolated_between_two_samples() {
-        let mut growth = Growth::default();
+        let mut growth = EndOffsetHistory::default();
         growth.saw(10, 1_000);
         growth.saw(10, 6_000);
         growth.saw(20, 11_000);
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_timestamp_is_clamped_by_the_samples() {
-        let mut growth = Growth::default();
+        let mut growth = EndOffsetHistory::default();
         growth.saw(10, 100_000);
         growth.learned(4, 50_000);
         assert_eq!(at(&growth, 4, 100_000), (50_000, true));
@@ -161,10 +161,10 @@ mod tests {
 
     #[test]
     fn samples_are_bounded_and_stay_accurate_to_a_tenth() {
-        let mut growth = Growth::default();
+        let mut growth = EndOffsetHistory::default();
         for second in 0..100_000 {
             growth.saw(second * 7, second * 1_000);
-            assert!(growth.0.len() <= SEEN_MAX);
+            assert!(growth.0.len() <= SAMPLES_MAX);
         }
         let now = 100_000_000;
         for offset in [699_900, 690_000, 600_000] {

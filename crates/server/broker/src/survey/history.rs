@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use milena_base::Instant;
 use milena_protocol::offset_fetch_response::LagSample;
 
-use super::Place;
+use super::GroupPosition;
 
 const MINUTES: u32 = 60;
 /// The maximum number of group and topic pairs with a history. Each takes 1 KiB.
@@ -35,7 +35,7 @@ impl LagHistory {
     /// unknown end offset gets no sample, because its sum would be too low.
     pub fn with<'a>(
         &self,
-        places: impl Iterator<Item = Place<'a>>,
+        places: impl Iterator<Item = GroupPosition<'a>>,
         now: Instant,
     ) -> Option<LagHistory> {
         let minute = minute_of(now);
@@ -47,7 +47,7 @@ impl LagHistory {
         while samples.len() < HISTORIES_MAX
             && let Some(first) = places.next()
         {
-            let is_same = |next: &Place<'_>| (next.group, next.topic) == (first.group, first.topic);
+            let is_same = |next: &GroupPosition<'_>| (next.group, next.topic) == (first.group, first.topic);
             let (mut records, mut seconds) = (first.lag, first.lag_seconds.unwrap_or(0.0));
             while let Some(place) = places.next_if(is_same) {
                 records = records.zip(place.lag).map(|(a, b)| a.saturating_add(b));
@@ -89,8 +89,8 @@ mod tests {
 
     use super::*;
 
-    fn place(topic: &str, lag: Option<i64>) -> Place<'_> {
-        Place {
+    fn place(topic: &str, lag: Option<i64>) -> GroupPosition<'_> {
+        GroupPosition {
             group: "g",
             topic,
             partition: 0,

@@ -11,30 +11,30 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use milena_base::{Now, Timestamp};
-use milena_group::{OffsetTable, SeenGroup};
+use milena_group::{OffsetTable, GroupSummary};
 use milena_protocol::Str;
 use milena_protocol::offset_fetch_response::LagSample;
 
-pub use growth::Growth;
+pub use growth::EndOffsetHistory;
 use history::LagHistory;
 use load::LoadHistory;
 use next_record::NextRecord;
 
 /// A partition identified by topic name, as in committed offsets.
-pub type Named = (Str, i32);
+pub type NamedPartition = (Str, i32);
 
 /// A partition, and an offset at which at least one group is.
-pub(crate) type Position = (Named, i64);
+pub(crate) type Position = (NamedPartition, i64);
 
 /// The newest survey, and the lags that the surveys of the last hour found.
 #[derive(Default)]
-pub struct Surveyed {
+pub struct Samples {
     newest: ArcSwapOption<Survey>,
     history: ArcSwap<LagHistory>,
     load: Mutex<LoadHistory>,
 }
 
-impl Surveyed {
+impl Samples {
     /// `None` if metrics have not been scraped recently.
     pub fn newest(&self) -> Option<Arc<Survey>> {
         self.newest.load_full()
@@ -66,9 +66,9 @@ impl Surveyed {
 
 /// A share group's position in a partition: its first unprocessed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SharePlace {
+pub struct SharePosition {
     pub group: Str,
-    pub partition: Named,
+    pub partition: NamedPartition,
     pub offset: i64,
     /// The number of unprocessed records, if known.
     pub lag: Option<i64>,
@@ -77,12 +77,12 @@ pub struct SharePlace {
 /// The result of a survey.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    pub groups: Vec<SeenGroup>,
+    pub groups: Vec<GroupSummary>,
     /// One table for each partition of `__consumer_offsets` that is led here.
     pub offsets: Vec<OffsetTable>,
-    pub shares: Vec<SharePlace>,
+    pub shares: Vec<SharePosition>,
     /// The partitions that these groups read.
-    pub partitions: BTreeMap<Named, Growth>,
+    pub partitions: BTreeMap<NamedPartition, EndOffsetHistory>,
     /// The start time of the oldest open transaction.
     pub open_since: Option<Timestamp>,
     /// When the offsets were read, in milliseconds since 1970.
@@ -92,7 +92,7 @@ pub struct Survey {
 
 /// A group's position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Place<'a> {
+pub struct GroupPosition<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub partition: i32,
@@ -132,18 +132,18 @@ impl Survey {
         }
     }
 
-    fn committed_places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
+    fn committed_places(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
         let committed = self.offsets.iter().flat_map(OffsetTable::iter);
         committed.map(move |(key, committed)| {
             let position = ((key.topic.clone(), key.partition), committed.offset);
             let growth = self.partitions.get(&position.0);
             let distance = growth
-                .and_then(Growth::end)
+                .and_then(EndOffsetHistory::end)
                 .map(|end| end.saturating_sub(committed.offset));
             // An end offset from an earlier survey proves nothing about a later commit.
             let is_current = growth.is_some_and(|it| it.is_observed_since(self.started_ms));
             let (lag, lag_seconds) = self.lag(&position, distance.filter(|it| *it >= 0), now);
-            Place {
+            GroupPosition {
                 group: &key.group,
                 topic: &key.topic,
                 partition: key.partition,
@@ -156,11 +156,11 @@ impl Survey {
     }
 
     /// The positions of all groups. Those of one group and topic are consecutive.
-    pub fn places(&self, now: Now) -> impl Iterator<Item = Place<'_>> {
+    pub fn places(&self, now: Now) -> impl Iterator<Item = GroupPosition<'_>> {
         let shares = self.shares.iter().map(move |place| {
             let position = (place.partition.clone(), place.offset);
             let (lag, lag_seconds) = self.lag(&position, place.lag, now);
-            Place {
+            GroupPosition {
                 group: &place.group,
                 topic: &place.partition.0,
                 partition: place.partition.1,
@@ -185,7 +185,7 @@ impl Survey {
         };
         let growth = self.partitions.get(&position.0);
         let next = self.next_records.get(position).map(|next| next.offset);
-        let end = growth.and_then(Growth::end);
+        let end = growth.and_then(EndOffsetHistory::end);
         if distance == 0 || next.zip(end).is_some_and(|(next, end)| next >= end) {
             return (Some(0), Some(0.0));
         }

@@ -16,7 +16,7 @@ use milena_tiered::storage::{Access, Identity, MARKER_ID};
 use milena_tiered::{RemoteStorage, SegmentMetadata, StoreError};
 use tracing::info;
 
-use super::Manager;
+use super::RemoteLogManager;
 use crate::counts::tiering::Activity;
 use crate::events::controller_call::ControllerCallback;
 use crate::events::mailbox::Action;
@@ -36,14 +36,14 @@ const SAMPLES_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct Adoption {
     needed_since: Option<Instant>,
-    refusal: Arc<Refusal>,
+    refusal: Arc<LastRejection>,
 }
 
 /// The controller's last reason for not recording the id.
 #[derive(Debug, Default)]
-struct Refusal(Mutex<Option<String>>);
+struct LastRejection(Mutex<Option<String>>);
 
-impl ControllerCallback for Refusal {
+impl ControllerCallback for LastRejection {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         if let ControllerResponse::IncrementalAlterConfigs(body) = response
             && let Some(result) = body.responses.first().filter(|it| it.error_code != 0)
@@ -55,7 +55,7 @@ impl ControllerCallback for Refusal {
     }
 }
 
-impl Manager {
+impl RemoteLogManager {
     /// Starts an attempt if the cluster is about to write to its store. Returns the time of the next one otherwise.
     pub(super) fn start_adoption(&mut self, now: Instant, out: &mut Outbox) -> Option<Instant> {
         let layers = self.broker.view.layers();

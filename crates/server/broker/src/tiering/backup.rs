@@ -36,7 +36,7 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
         disk: broker.partitions.dirs.disk.clone(),
         checkpoint: layers.current().metadata_log_dir().join(writer::CHECKPOINT),
     };
-    let host = ThisBroker {
+    let host = BrokerHost {
         broker: broker.clone(),
         storage: storage.clone(),
         reporter: Mutex::new(BackupReporter::new(view.clone())),
@@ -45,14 +45,14 @@ pub fn start_backups(broker: &Broker, post: impl Fn(Action) + Send + Sync + 'sta
     writer::run(host, storage, identity);
 }
 
-struct ThisBroker {
+struct BrokerHost {
     broker: Broker,
     storage: Arc<RemoteStorage>,
     reporter: Mutex<BackupReporter>,
     post: Box<dyn Fn(Action) + Send + Sync>,
 }
 
-impl Host for ThisBroker {
+impl Host for BrokerHost {
     fn settings(&self) -> Option<Settings> {
         let layers = self.broker.view.layers();
         let config = layers.current();

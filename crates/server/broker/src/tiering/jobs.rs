@@ -12,7 +12,7 @@ use milena_tiered::catalog::MetadataRecord;
 use milena_tiered::{RemoteError, SegmentId, SegmentMetadata, SegmentState, plan};
 use tracing::debug;
 
-use super::Manager;
+use super::RemoteLogManager;
 use super::options::Backoff;
 use super::topic::explain;
 use super::tracking::Mode;
@@ -32,13 +32,13 @@ const REWRITE_AFTER: Duration = Duration::from_secs(10);
 /// Partitions that wait for a slot, in order of arrival. Those whose last job failed wait separately, and take at most
 /// half of the slots, so that they do not delay the others.
 #[derive(Debug, Default)]
-pub(super) struct Pool {
+pub(super) struct SlotQueue {
     queue: VecDeque<TopicIdPartition>,
     retries: VecDeque<TopicIdPartition>,
     queued: BTreeSet<TopicIdPartition>,
 }
 
-impl Pool {
+impl SlotQueue {
     pub fn enqueue(&mut self, id: TopicIdPartition, backoff: Backoff) {
         if self.queued.insert(id) {
             match backoff.failures {
@@ -113,7 +113,7 @@ impl Job {
     }
 }
 
-impl Manager {
+impl RemoteLogManager {
     pub(super) fn start_jobs(&mut self, now: Now, out: &mut Outbox) {
         if !self.store.is_available() || !self.storage.gate().may_write() {
             return;

@@ -32,7 +32,7 @@ use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use deleted::PendingDeletions;
 use health::Reporter;
-use jobs::{Job, Pool};
+use jobs::{Job, SlotQueue};
 pub(crate) use options::check;
 use options::{Backoff, Options, TopicOptions};
 use store::StoreCheck;
@@ -40,13 +40,13 @@ use topic::MetadataTopic;
 use tracking::Tracked;
 
 /// The mailbox of tiered storage. It is finished from the start on a node without tiered storage.
-pub struct Tiering(Option<Box<Manager>>);
+pub struct Tiering(Option<Box<RemoteLogManager>>);
 
 impl Tiering {
     pub fn new(broker: Broker, prng: Prng) -> Tiering {
         let is_broker = broker.view.layers().current().is_broker();
         let storage = broker.remote.storage.clone().filter(|_| is_broker);
-        Tiering(storage.map(|storage| Box::new(Manager::new(broker, storage, prng))))
+        Tiering(storage.map(|storage| Box::new(RemoteLogManager::new(broker, storage, prng))))
     }
 }
 
@@ -91,7 +91,7 @@ impl Mailbox for Tiering {
     }
 }
 
-struct Manager {
+struct RemoteLogManager {
     broker: Broker,
     storage: Arc<RemoteStorage>,
     store: StoreCheck,
@@ -108,8 +108,8 @@ struct Manager {
     timers: BTreeSet<(Instant, TopicIdPartition)>,
     jobs: BTreeMap<u64, Job>,
     last_job: u64,
-    uploads: Pool,
-    deletions: Pool,
+    uploads: SlotQueue,
+    deletions: SlotQueue,
     /// Uploads of this process that will never be recorded as finished.
     discards: VecDeque<SegmentMetadata>,
     discard_backoff: Backoff,
@@ -119,13 +119,13 @@ struct Manager {
     deadline: Instant,
 }
 
-impl Manager {
-    fn new(broker: Broker, storage: Arc<RemoteStorage>, prng: Prng) -> Manager {
+impl RemoteLogManager {
+    fn new(broker: Broker, storage: Arc<RemoteStorage>, prng: Prng) -> RemoteLogManager {
         let layers = broker.view.layers();
         let config = layers.current();
         let topic_options = TopicOptions::parse(config).expect("checked at startup");
         let path = config.metadata_log_dir().join(deleted::FILE);
-        Manager {
+        RemoteLogManager {
             storage,
             store: StoreCheck::default(),
             options: Options::of(config),
@@ -138,8 +138,8 @@ impl Manager {
             timers: BTreeSet::new(),
             jobs: BTreeMap::new(),
             last_job: 0,
-            uploads: Pool::default(),
-            deletions: Pool::default(),
+            uploads: SlotQueue::default(),
+            deletions: SlotQueue::default(),
             discards: VecDeque::new(),
             discard_backoff: Backoff::default(),
             copy_rate: Rate::default(),

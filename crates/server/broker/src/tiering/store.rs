@@ -11,7 +11,7 @@ use milena_base::{Instant, Offset, TopicIdPartition, reached};
 use milena_tiered::storage::Identity;
 use milena_tiered::{SegmentId, SegmentMetadata, StoreError};
 
-use super::Manager;
+use super::RemoteLogManager;
 use super::adoption::Adoption;
 use super::options::Backoff;
 use super::tracking::Mode;
@@ -57,7 +57,7 @@ impl StoreCheck {
     }
 }
 
-impl Manager {
+impl RemoteLogManager {
     /// Whether a partition may delete the local copies of its uploaded segments from `local_start` on.
     pub(super) fn trusts_uploads(&self, id: TopicIdPartition, local_start: Offset) -> bool {
         let gate = self.storage.gate();

@@ -13,9 +13,9 @@ use milena_tiered::catalog::{Entry, MetadataRecord};
 use milena_tiered::plan::{self, Backlog, CopyLag, ExpiredBelow, LocalLog, Retention};
 use tracing::info;
 
-use super::Manager;
+use super::RemoteLogManager;
 use super::options::Backoff;
-use crate::counts::tiering::{Activity, Tiers};
+use crate::counts::tiering::{Activity, TierStats};
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 
@@ -74,7 +74,7 @@ pub(super) struct LeaderView {
     pub segments: Vec<SegmentSummary>,
 }
 
-impl Manager {
+impl RemoteLogManager {
     /// Applies the roles and the configuration of these partitions.
     pub(super) fn track(&mut self, ids: &[TopicIdPartition], now: Now) {
         let image = self.broker.view.image();
@@ -387,7 +387,7 @@ impl Manager {
             segments: segments as u64,
             bytes,
         };
-        let tiers = Tiers {
+        let tiers = TierStats {
             remote: size(remote.len(), remote.size_bytes()),
             copy_lag: tracked.copy_lag.map_or(Backlog::default(), |_| copy_lag),
             delete_lag: size(tracked.expired.len(), tracked.expired_bytes),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use milena_base::{Instant, Now, Offset, Prng, TopicIdPartition};
 use milena_coordinator::Owner;
 use milena_log::{CleanError, CleanStep, Cleanable, CleanerOptions, Cleaning, Fault, Log};
-use milena_replica::AppendRefused;
+use milena_replica::AppendFailure;
 use tracing::{info, warn};
 
 use crate::broker::Broker;
@@ -206,13 +206,13 @@ impl Cleaner {
     fn flush_closed(&self, id: TopicIdPartition, hosted: &Hosted, now: Now, out: &mut Outbox) {
         let flushed = match hosted.partition.with_log(Log::start_flush_of_closed) {
             Some(Ok(Some(flush))) => hosted.partition.make_durable(&flush, now),
-            Some(Err(fault)) => Err(AppendRefused::Fault(fault)),
+            Some(Err(fault)) => Err(AppendFailure::Fault(fault)),
             Some(Ok(None)) | None => return,
         };
         match flushed {
             Ok(true) => self.broker.waiting.wake(id, out),
-            Err(AppendRefused::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
-            Ok(false) | Err(AppendRefused::Refused(..)) => {}
+            Err(AppendFailure::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
+            Ok(false) | Err(AppendFailure::Rejected(..)) => {}
         }
     }
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use milena_base::{Instant, Now, Offset, TopicIdPartition, reached};
-use milena_log::{Fault, Flush, IdStep, Log, LogDir, Retained, remove_files};
+use milena_log::{Fault, Flush, TopicIdStep, Log, LogDir, RetentionResult, remove_files};
 use milena_metadata::Image;
 use milena_node_dirs::metadata_log::SnapshotWriter;
 use milena_raft::SnapshotBuilder;
-use milena_replica::AppendRefused;
+use milena_replica::AppendFailure;
 use tracing::{info, warn};
 
 use crate::broker::Broker;
@@ -18,20 +18,20 @@ use crate::events::mailbox::Mailbox;
 use crate::events::metadata::{MetadataEvent, QuorumEvent};
 use crate::events::reply::Outbox;
 use crate::events::upkeep::HousekeepingTask;
-use crate::partitions::checkpoints::{self, Row, rows};
+use crate::partitions::checkpoints::{self, CheckpointRow, rows};
 use crate::partitions::hosted::Hosted;
 
 /// The delay before opening the remaining logs, which gives priority to partitions that clients request.
-const REST_AFTER: Duration = Duration::from_millis(500);
+const OPEN_REMAINING_DELAY: Duration = Duration::from_millis(500);
 /// The delay before writing `partition.metadata` for new logs, so that its I/O does not slow further topic creations.
 /// An earlier first append writes the file itself.
-const NEW_LOGS_PAUSE: Duration = Duration::from_secs(1);
+const NEW_LOGS_DELAY: Duration = Duration::from_secs(1);
 /// The delay before syncing the renames of deleted partitions, so that thousands can share one sync.
-const RENAMES_PAUSE: Duration = Duration::from_millis(500);
+const RENAMES_DELAY: Duration = Duration::from_millis(500);
 /// How often the free space of the log directories is sampled.
-const DISKS_EVERY: Duration = Duration::from_secs(60);
+const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Up to this many new logs are synced individually. More are synced together.
-const NEW_LOGS_ALONE_MAX: usize = 32;
+const INDIVIDUAL_SYNCS_MAX: usize = 32;
 
 /// When each kind of repeated work is next due.
 struct Schedule {
@@ -103,8 +103,8 @@ impl Housekeeper {
         match hosted.partition.make_durable(flush, now) {
             Ok(true) => self.broker.waiting.high_watermark_moved(id, &hosted, out),
             Ok(false) => {}
-            Err(AppendRefused::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
-            Err(AppendRefused::Refused(..)) => {}
+            Err(AppendFailure::Fault(fault)) => self.broker.partitions.on_fault(fault, out),
+            Err(AppendFailure::Rejected(..)) => {}
         }
     }
 
@@ -127,13 +127,13 @@ impl Housekeeper {
                 Some(_) => {}
                 None => {
                     reached("a log that was left for later does not open");
-                    out.post(MetadataEvent::NotOpened(id));
+                    out.post(MetadataEvent::OpenFailed(id));
                 }
             }
             broker.partitions.unopened.remove(id);
         }
         if !self.new_logs.is_empty() {
-            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_PAUSE);
+            self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_DELAY);
         }
         info!(logs, "all logs are open");
     }
@@ -201,7 +201,7 @@ impl Housekeeper {
         }
         for (dir, new) in by_dir {
             let log_dir = &self.broker.partitions.dirs.get(dir).log_dir;
-            let together = new.len() > NEW_LOGS_ALONE_MAX && log_dir.can_sync_file_system();
+            let together = new.len() > INDIVIDUAL_SYNCS_MAX && log_dir.can_sync_file_system();
             let named = if together {
                 name_together(log_dir, &new)
             } else {
@@ -258,7 +258,7 @@ impl Housekeeper {
     fn checkpoint(
         &mut self,
         out: &mut Outbox,
-        write: fn(&milena_log::LogDir, &[Row]) -> Result<(), Fault>,
+        write: fn(&milena_log::LogDir, &[CheckpointRow]) -> Result<(), Fault>,
     ) {
         self.broker.partitions.open_all_now();
         let silent = self.broker.partitions.dirs.silent();
@@ -380,14 +380,14 @@ fn on_each(
 
 fn name_together(dir: &LogDir, new: &[Arc<Hosted>]) -> Result<(), Fault> {
     reached("many new logs get their topic's id together");
-    on_each(new, |log| log.write_topic_id_step(IdStep::Stage))?;
+    on_each(new, |log| log.write_topic_id_step(TopicIdStep::Stage))?;
     dir.sync()?;
-    on_each(new, |log| log.write_topic_id_step(IdStep::Place))?;
+    on_each(new, |log| log.write_topic_id_step(TopicIdStep::Rename))?;
     dir.sync()?;
-    on_each(new, |log| log.write_topic_id_step(IdStep::Done))
+    on_each(new, |log| log.write_topic_id_step(TopicIdStep::Done))
 }
 
-fn log_retention(hosted: &Hosted, done: &Retained) {
+fn log_retention(hosted: &Hosted, done: &RetentionResult) {
     let name = &hosted.partition.name;
     if done.segments > 0 {
         let reason = done.reasons.join(", ");
@@ -423,7 +423,7 @@ impl Mailbox for Housekeeper {
             HousekeepingTask::RemoveDir { dir, path, due } => {
                 self.removals.insert((due, path), dir);
                 self.renamed.insert(dir);
-                self.schedule.renames = self.schedule.renames.min(now.mono + RENAMES_PAUSE);
+                self.schedule.renames = self.schedule.renames.min(now.mono + RENAMES_DELAY);
             }
             HousekeepingTask::Checkpoint => self.checkpoint(out, checkpoints::write_checkpoints),
             HousekeepingTask::Snapshot { builder, image } => {
@@ -437,14 +437,14 @@ impl Mailbox for Housekeeper {
             }
             HousekeepingTask::NewLogs(ids) => {
                 self.new_logs.extend(ids);
-                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_PAUSE);
+                self.schedule.new_logs = self.schedule.new_logs.min(now.mono + NEW_LOGS_DELAY);
             }
             HousekeepingTask::LogsLoaded => {
                 // As in Kafka, the first check runs soon after startup.
                 let s = &self.broker.view.settings;
                 let delay = s.retention_check_interval.min(s.initial_task_delay);
                 self.schedule.retention = now.mono + delay;
-                self.schedule.rest = now.mono + REST_AFTER;
+                self.schedule.rest = now.mono + OPEN_REMAINING_DELAY;
             }
             HousekeepingTask::Stop => self.stopped = true,
         }
@@ -502,7 +502,7 @@ impl Mailbox for Housekeeper {
             self.sync_renames(out);
         }
         self.remove_dirs(now, out);
-        if due(&mut self.schedule.disks, DISKS_EVERY) {
+        if due(&mut self.schedule.disks, DISK_SAMPLE_INTERVAL) {
             self.look_at_disks(now);
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_base::{TopicIdPartition, Uuid};
 use milena_config::{
-    Layers, NodeConfig, OwnKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
+    Layers, NodeConfig, ExtensionKey, Owner, RETENTION_ON_FULL, ReleaseDelays, TopicSettings, switch,
 };
 use milena_log::{LogOptions, RetentionPermit, Tiering};
 use milena_metadata::{ConfigResource, Image};
@@ -16,10 +16,10 @@ use tracing::warn;
 use super::{View, topic_rules};
 
 /// A resource's own configs.
-pub(crate) type Own = BTreeMap<String, String>;
+pub(crate) type Overrides = BTreeMap<String, String>;
 
 /// The configs that the metadata sets for a resource.
-pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Own {
+pub(crate) fn own(image: &Image, resource: &ConfigResource) -> Overrides {
     let set = image.configs.get(resource);
     set.iter()
         .map(|(k, v)| (k.to_string(), v.to_string()))
@@ -101,7 +101,7 @@ impl View {
         let image = self.image();
         let all = ConfigResource::default_broker();
         ReleaseDelays::of(|key| {
-            let key = OwnKey::of(Owner::Group, key)?;
+            let key = ExtensionKey::of(Owner::Group, key)?;
             let value = image.configs.value(&all, &key.stored(group))?;
             Some(value.as_str())
         })
@@ -118,7 +118,7 @@ impl View {
         let image = self.image();
         let all = image.configs.get(&ConfigResource::default_broker());
         let topics = all.iter().filter_map(|(stored, value)| {
-            let (key, id) = OwnKey::parse_stored(stored)?;
+            let (key, id) = ExtensionKey::parse_stored(stored)?;
             let is_enabled = key.name == RETENTION_ON_FULL && switch(value) == Some(true);
             is_enabled.then(|| id.parse().ok()).flatten()
         });

@@ -12,7 +12,7 @@ use super::settings::Settings;
 use crate::events::controller_call::{ControllerCall, ControllerCallback};
 use crate::events::mailbox::Action;
 use crate::events::metadata::{QuorumEvent, ToControllerEvent};
-use crate::events::peers::{Lane, PeerAddress};
+use crate::events::peers::{PeerChannel, PeerAddress};
 use crate::events::reply::Outbox;
 
 impl View {
@@ -39,7 +39,7 @@ impl View {
     }
 
     /// The SASL login for connecting to a host in a lane, or `None` if none is required.
-    pub fn login_to(&self, host: &str, lane: Lane, now: Now) -> Option<Box<dyn Login>> {
+    pub fn login_to(&self, host: &str, lane: PeerChannel, now: Now) -> Option<Box<dyn Login>> {
         let logins = &self.settings.peer_logins;
         let logins = if lane.leads_to_controllers() {
             logins.to_controllers()
@@ -73,7 +73,7 @@ impl View {
     /// A peer's host and port according to the published metadata.
     pub fn resolve_peer(&self, peer: &PeerAddress) -> Option<(String, u16)> {
         match peer {
-            PeerAddress::At { host, port } => Some((host.clone(), *port)),
+            PeerAddress::Endpoint { host, port } => Some((host.clone(), *port)),
             PeerAddress::Broker(_) if !self.settings.peer_logins.reaches_brokers => None,
             PeerAddress::Broker(id) => {
                 let image = self.image();

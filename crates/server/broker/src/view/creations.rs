@@ -13,13 +13,13 @@ const TOPICS_MAX: usize = 10_000;
 
 /// The topics that were requested but have not appeared in the metadata yet.
 #[derive(Default)]
-pub(crate) struct Creations {
+pub(crate) struct PendingCreations {
     requested: Mutex<BTreeMap<Str, Instant>>,
     /// The creation errors of internal topics and streams topics.
     refused: Mutex<BTreeMap<Str, String>>,
 }
 
-impl Creations {
+impl PendingCreations {
     /// Records a creation request. Returns false if one was made recently.
     pub fn begin(&self, name: &Str, now: Now) -> bool {
         let mut all = self.requested.lock().expect("no panic while held");

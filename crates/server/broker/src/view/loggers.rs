@@ -19,7 +19,7 @@ pub(crate) type Refusal = (ErrorCode, String);
 pub const ROOT: &str = "root";
 
 /// The logger names: Kafka's audit logger and the crates that log.
-const SPEAKERS: &[&str] = &[
+const LOGGER_NAMES: &[&str] = &[
     "kafka.authorizer.logger",
     "milena",
     "milena_admin",
@@ -86,7 +86,7 @@ impl Loggers {
         };
         let root = level(ROOT).unwrap_or_else(|| "ERROR".into());
         let others = begun.keys().filter(|name| name.starts_with("milena"));
-        let names = SPEAKERS.iter().chain(others).map(|name| name.to_string());
+        let names = LOGGER_NAMES.iter().chain(others).map(|name| name.to_string());
         let level = |name: &str| level(name).or_else(|| level(former_crate(name)?));
         let mut all: BTreeMap<String, String> = names
             .map(|name| (name.clone(), level(&name).unwrap_or_else(|| root.clone())))

@@ -30,7 +30,7 @@ use milena_metadata::{Image, Security};
 use milena_protocol::Str;
 
 use addresses::Addresses;
-use creations::Creations;
+use creations::PendingCreations;
 use loggers::Loggers;
 use logins::CurrentLogins;
 use quotas::Quotas;
@@ -38,7 +38,7 @@ use settings::{ListenerKind, Settings};
 
 use crate::counts::Counts;
 use crate::events::reply::ConnectionId;
-use crate::events::verification::Support;
+use crate::events::verification::TxnSupport;
 use crate::stripes::{StripedArc, Stripes};
 
 /// Validates the certificates of a configuration.
@@ -65,7 +65,7 @@ pub struct View {
     /// Set if the I/O layer uses certificates.
     certificates: OnceLock<CheckCertificates>,
     early_users: OnceLock<Security>,
-    pub(crate) creations: Creations,
+    pub(crate) creations: PendingCreations,
     pub quotas: Quotas,
     /// This node's metrics.
     pub counts: Counts,
@@ -94,7 +94,7 @@ impl View {
             loggers: OnceLock::new(),
             certificates: OnceLock::new(),
             early_users: OnceLock::new(),
-            creations: Creations::default(),
+            creations: PendingCreations::default(),
             counts: Counts::default(),
             addresses: Addresses::default(),
         }
@@ -275,8 +275,8 @@ impl View {
     }
 
     /// Whether transactional writes of this kind of client are verified with the coordinator.
-    pub(crate) fn verifies(&self, support: Support) -> bool {
-        support == Support::AddsImplicitly
+    pub(crate) fn verifies(&self, support: TxnSupport) -> bool {
+        support == TxnSupport::AddsImplicitly
             || self
                 .layers
                 .load()

@@ -32,9 +32,9 @@ impl fmt::Debug for PeerLogins {
 }
 
 /// The logins that are in use now.
-type Kept = ArcSwap<Option<Arc<Logins>>>;
+type LoginsCell = ArcSwap<Option<Arc<Logins>>>;
 /// New logins, or the error that prevented them.
-type Made = Result<Option<Arc<Logins>>, String>;
+type LoginsResult = Result<Option<Arc<Logins>>, String>;
 
 impl PeerLogins {
     /// Apache Kafka's controllers never contact brokers, so their configuration may lack broker credentials. This
@@ -72,7 +72,7 @@ impl PeerLogins {
         &self,
         before: &NodeConfig,
         now: &NodeConfig,
-    ) -> impl Iterator<Item = (&Kept, Made)> {
+    ) -> impl Iterator<Item = (&LoginsCell, LoginsResult)> {
         let brokers = self.reaches_brokers.then(|| now.inter_broker_listener());
         let controllers = now.controller_listener_names().first();
         let both = [

@@ -12,15 +12,15 @@ use super::View;
 const NAMES_MAX: usize = 10_000;
 
 /// The cached values by name, each with the metadata offset that it was derived from.
-pub(crate) struct Remembered<T>(Mutex<BTreeMap<Str, (Offset, T)>>);
+pub(crate) struct MetadataMemo<T>(Mutex<BTreeMap<Str, (Offset, T)>>);
 
-impl<T> Default for Remembered<T> {
-    fn default() -> Remembered<T> {
-        Remembered(Mutex::default())
+impl<T> Default for MetadataMemo<T> {
+    fn default() -> MetadataMemo<T> {
+        MetadataMemo(Mutex::default())
     }
 }
 
-impl<T: Clone> Remembered<T> {
+impl<T: Clone> MetadataMemo<T> {
     /// Returns the current value, calling `work_out` if the metadata has changed.
     pub fn of(&self, view: &View, name: &str, work_out: impl FnOnce() -> T) -> T {
         let upto = view.published();

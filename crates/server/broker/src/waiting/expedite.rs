@@ -11,7 +11,7 @@ use std::time::Duration;
 use milena_base::{BrokerId, Instant, Now};
 
 use super::Waiting;
-use super::parked::Cause;
+use super::parked::WatchKey;
 use crate::events::reply::Outbox;
 
 const WAIT_MIN: Duration = Duration::from_millis(1);
@@ -21,7 +21,7 @@ impl Waiting {
     pub(crate) fn expedite(&self, follower: BrokerId, now: Now, out: &mut Outbox) {
         let at = self.expedited.of(follower.0.unsigned_abs().into());
         at.store(now.mono.0, Ordering::SeqCst);
-        self.happened(Cause::Follower(follower), out);
+        self.happened(WatchKey::Follower(follower), out);
     }
 
     /// When the follower was last expedited. A parked fetch is complete once this has changed.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use milena_base::{ErrorCode, Prng, TopicIdPartition};
-use milena_replica::{AppendRefused, Appended};
+use milena_replica::{AppendFailure, Appended};
 
 use crate::events::coordinators::LogEvent;
 use crate::events::reply::Outbox;
@@ -21,7 +21,7 @@ use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
 use crate::stripes::Stripes;
 use crate::view::topics;
-use parked::{Cause, Parked};
+use parked::{WatchKey, Parked};
 use producer_ids::ProducerIds;
 use sessions::FetchSessions;
 use waiters::Waiters;
@@ -29,7 +29,7 @@ use waiters::Waiters;
 /// Parked requests, fetch sessions, and producers that wait for an id. Shared by all threads.
 pub struct Waiting {
     pub(crate) partitions: Arc<Partitions>,
-    waiters: Waiters<Cause, dyn Parked>,
+    waiters: Waiters<WatchKey, dyn Parked>,
     /// When each follower was last expedited. Followers that share a stripe only get some more empty responses.
     expedited: Stripes<AtomicU64>,
     pub(crate) sessions: FetchSessions,
@@ -54,7 +54,7 @@ impl Waiting {
     pub(crate) fn appended(
         &self,
         hosted: &Hosted,
-        appended: Result<Appended, AppendRefused>,
+        appended: Result<Appended, AppendFailure>,
         out: &mut Outbox,
     ) -> Result<Appended, (ErrorCode, String)> {
         match appended {

@@ -15,7 +15,7 @@ use crate::stripes::key_of;
 
 /// An event that a parked request can watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Cause {
+pub enum WatchKey {
     Partition(TopicIdPartition),
     /// A partition of this fetch session changed.
     Session(i32),
@@ -25,20 +25,20 @@ pub enum Cause {
     InternalTopic,
 }
 
-impl Watchable for Cause {
+impl Watchable for WatchKey {
     fn stripe(self) -> u64 {
         match self {
-            Cause::Partition(id) => key_of(id),
-            Cause::Session(id) | Cause::Follower(BrokerId(id)) => id.unsigned_abs().into(),
-            Cause::InternalTopic => 0,
+            WatchKey::Partition(id) => key_of(id),
+            WatchKey::Session(id) | WatchKey::Follower(BrokerId(id)) => id.unsigned_abs().into(),
+            WatchKey::InternalTopic => 0,
         }
     }
 }
 
 /// A parked request and its continuation.
 pub(crate) trait Parked: Send + Sync {
-    /// Responds if the request is complete or has expired. It must call [`Place::leave`] first.
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox);
+    /// Responds if the request is complete or has expired. It must call [`ParkedSlot::leave`] first.
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox);
 
     /// The kind of delayed operation, if Kafka has metrics for it.
     fn operation(&self) -> Option<DelayedOperation> {
@@ -64,33 +64,33 @@ impl DelayedOperation {
 
 /// The number of parked operations of a kind, and their total number of watches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Delayed {
+pub(crate) struct DelayedCounts {
     pub operations: usize,
     pub causes: usize,
 }
 
 /// A parked request's handle to its entry in the table.
-pub(crate) struct Place<'a> {
+pub(crate) struct ParkedSlot<'a> {
     pub waiting: &'a Waiting,
     /// Whether its deadline has passed.
     pub expired: bool,
     id: WaiterId,
 }
 
-impl Place<'_> {
+impl ParkedSlot<'_> {
     /// Unparks the request. Returns false if another thread did so first and will respond.
     pub fn leave(&self) -> bool {
         self.waiting.waiters.take(self.id)
     }
 }
 
-struct HeldBack {
+struct DelayedReply {
     to: ReplyTo,
     reply: Reply,
 }
 
-impl Parked for HeldBack {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+impl Parked for DelayedReply {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             out.replies.push((self.to, self.reply.clone()));
         }
@@ -104,7 +104,7 @@ impl Waiting {
         &self,
         parked: impl Parked + 'static,
         of: Option<ConnectionId>,
-        causes: Vec<Cause>,
+        causes: Vec<WatchKey>,
         deadline: Instant,
         out: &mut Outbox,
     ) {
@@ -115,7 +115,7 @@ impl Waiting {
 
     /// Delays a response until this time, so that a client that retries immediately causes little load.
     pub(crate) fn hold_back(&self, to: ReplyTo, reply: Reply, until: Instant, out: &mut Outbox) {
-        let held = HeldBack { to, reply };
+        let held = DelayedReply { to, reply };
         self.park(held, Some(to.connection), Vec::new(), until, out);
     }
 
@@ -124,7 +124,7 @@ impl Waiting {
         &self,
         parked: Arc<dyn Parked>,
         of: Option<ConnectionId>,
-        causes: Vec<Cause>,
+        causes: Vec<WatchKey>,
         deadline: Instant,
         out: &mut Outbox,
     ) -> WaiterId {
@@ -135,7 +135,7 @@ impl Waiting {
         id
     }
 
-    /// Like [`Place::leave`], for a request parked by [`Waiting::leave`].
+    /// Like [`ParkedSlot::leave`], for a request parked by [`Waiting::leave`].
     pub(crate) fn take(&self, id: WaiterId) -> bool {
         self.waiters.take(id)
     }
@@ -149,15 +149,15 @@ impl Waiting {
     pub(crate) fn wake(&self, partition: TopicIdPartition, out: &mut Outbox) {
         let sessions = self.sessions.mark_changed(partition).into_iter();
         for cause in sessions
-            .map(Cause::Session)
-            .chain([Cause::Partition(partition)])
+            .map(WatchKey::Session)
+            .chain([WatchKey::Partition(partition)])
         {
             self.happened(cause, out);
         }
     }
 
     /// Rechecks every request that watches this event.
-    pub(crate) fn happened(&self, cause: Cause, out: &mut Outbox) {
+    pub(crate) fn happened(&self, cause: WatchKey, out: &mut Outbox) {
         for (id, parked) in self.waiters.on(cause) {
             self.look_again(id, &*parked, false, out);
         }
@@ -171,8 +171,8 @@ impl Waiting {
     }
 
     /// The currently parked operations, by kind.
-    pub(crate) fn delayed(&self) -> BTreeMap<DelayedOperation, Delayed> {
-        let none = DelayedOperation::ALL.map(|operation| (operation, Delayed::default()));
+    pub(crate) fn delayed(&self) -> BTreeMap<DelayedOperation, DelayedCounts> {
+        let none = DelayedOperation::ALL.map(|operation| (operation, DelayedCounts::default()));
         let mut all = BTreeMap::from(none);
         self.waiters.look_at_all(|parked, causes| {
             if let Some(delayed) = parked.operation().and_then(|own| all.get_mut(&own)) {
@@ -204,7 +204,7 @@ impl Waiting {
     }
 
     fn look_again(&self, id: WaiterId, parked: &dyn Parked, expired: bool, out: &mut Outbox) {
-        let place = Place {
+        let place = ParkedSlot {
             waiting: self,
             expired,
             id,

@@ -7,7 +7,7 @@ use milena_protocol::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRe
 use crate::keys::register_other;
 use crate::test_node::TestNode;
 
-const EVERYWHERE: &str =
+const WILDCARD_LISTENER: &str =
     "listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://n1:9093\noffsets.topic.replication.factor=1\n";
 
 /// The addresses returned to a client that connected to this address.
@@ -28,7 +28,7 @@ fn advertised(node: &mut TestNode, arrived_at: &str) -> Vec<String> {
 
 #[test]
 fn a_single_node_advertises_the_address_that_the_client_connected_to() {
-    let mut node = TestNode::start(EVERYWHERE);
+    let mut node = TestNode::start(WILDCARD_LISTENER);
     assert_eq!(advertised(&mut node, "10.1.2.3"), ["10.1.2.3:9092"; 2]);
     assert_eq!(advertised(&mut node, "::1"), ["::1:9092"; 2]);
     let on = node.connect();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Timestamp};
-use milena_broker::{RawResponse, Authorizer, Lane, Operation, PeerCall, Resource, CallError};
+use milena_broker::{RawResponse, Authorizer, PeerChannel, Operation, PeerCall, Resource, CallError};
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -58,7 +58,7 @@ fn add_replica(node: &mut TestNode, replicas: [i32; 2]) {
 fn catch_up_fetches(node: &TestNode) -> Vec<FetchRequest> {
     let calls = sent(node, ApiKey::Fetch).into_iter().map(|(.., call)| call);
     calls
-        .filter(|call| call.lane == Lane::CatchUp(0))
+        .filter(|call| call.lane == PeerChannel::CatchUp(0))
         .map(read)
         .collect()
 }
@@ -102,7 +102,7 @@ fn a_throttled_catch_up_fetch_fits_into_the_quota() {
 
 /// Opens a session for a catch-up fetch, and reports an empty log.
 fn has_an_empty_log(call: &PeerCall) -> Result<RawResponse, CallError> {
-    if call.lane != Lane::CatchUp(0) {
+    if call.lane != PeerChannel::CatchUp(0) {
         return Err(CallError::Unknown);
     }
     let topics = read::<FetchRequest>(call).topics.into_iter();

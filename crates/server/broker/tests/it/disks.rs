@@ -7,7 +7,7 @@ use std::sync::Arc;
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, Uuid};
 use milena_broker::Outbox;
-use milena_broker::start::{Bound, start};
+use milena_broker::start::{HostInfo, start};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk, read_all, replace};
 use milena_node_dirs::format::{FormatRequest, format};
@@ -68,7 +68,7 @@ fn used() -> Arc<dyn Disk> {
 
 /// Starts and stops the node. Returns the error if it refused to start.
 fn start_on(disk: &Arc<dyn Disk>, log_dirs: &[&str]) -> Result<(), String> {
-    let bound = Bound {
+    let bound = HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use milena_base::{ErrorCode, Uuid};
-use milena_broker::{RawResponse, ConnectionId, Lane, PeerCall, CallError, Workers};
+use milena_broker::{RawResponse, ConnectionId, PeerChannel, PeerCall, CallError, Workers};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::call;
 use milena_disk::{Disk, Op, SimDisk};
@@ -156,8 +156,8 @@ num.replica.fetchers=3
     register_other(&mut node, true);
     create_at(&mut node, TOPIC, 6, &[OTHER, 1]);
     let fetches = sent(&node, ApiKey::Fetch);
-    let lanes: BTreeSet<Lane> = fetches.iter().map(|(_, _, call)| call.lane).collect();
-    assert_eq!(lanes, (0..3).map(Lane::Fetch).collect());
+    let lanes: BTreeSet<PeerChannel> = fetches.iter().map(|(_, _, call)| call.lane).collect();
+    assert_eq!(lanes, (0..3).map(PeerChannel::Fetch).collect());
     for (_, time_limit, call) in fetches {
         let fetch: FetchRequest = read(call);
         assert_eq!(
@@ -566,9 +566,9 @@ fn a_metadata_snapshot_is_taken_after_as_many_bytes_as_is_set() {
 
 /// Runs the work sequentially, and records the requested parallelism.
 #[derive(Default)]
-struct Team(AtomicUsize);
+struct RecordingWorkers(AtomicUsize);
 
-impl Workers for Team {
+impl Workers for RecordingWorkers {
     fn each(&self, at_once: usize, count: usize, piece: &(dyn Fn(usize) + Sync)) {
         self.0.store(at_once, Ordering::Relaxed);
         (0..count).for_each(piece);
@@ -579,7 +579,7 @@ impl Workers for Team {
 fn as_many_logs_are_closed_at_once_as_there_are_threads() {
     let mut node = TestNode::start("num.recovery.threads.per.data.dir=3\n");
     create_at(&mut node, TOPIC, 5, &[1]);
-    let team = Arc::new(Team::default());
+    let team = Arc::new(RecordingWorkers::default());
     let partitions = &node.parts.broker.partitions;
     partitions.work_by(team.clone());
     partitions.close(node.now);

@@ -30,7 +30,7 @@ use crate::test_node::TestNode;
 use crate::quotas::set_quota;
 
 /// Everything expires within minutes.
-const SOON: &str = "
+const SHORT_EXPIRY: &str = "
 group.initial.rebalance.delay.ms=0
 group.coordinator.rebalance.protocols=classic,consumer
 offsets.topic.replication.factor=1
@@ -47,18 +47,18 @@ producer.id.expiration.check.interval.ms=10000
 ";
 pub const TOPIC: &str = "t";
 /// Requests of each kind in a round.
-const EACH: u64 = 200;
+const REQUESTS_PER_ROUND: u64 = 200;
 /// The memory that a request may retain, which is less than any map entry.
-const KEPT_BYTES_MAX: i64 = 10;
+const RETAINED_BYTES_MAX: i64 = 10;
 /// Long enough for everything to expire.
 const EXPIRY_MS: u64 = 30 * 60_000;
 /// An unlimited wait.
-const FOR_EVER: i32 = i32::MAX;
+const FOREVER: i32 = i32::MAX;
 
 /// A one-time client, identified by its number.
-type Visit = fn(&mut TestNode, ConnectionId, u64);
+type Scenario = fn(&mut TestNode, ConnectionId, u64);
 
-const VISITS: &[(&str, Visit)] = &[
+const SCENARIOS: &[(&str, Scenario)] = &[
     ("fetches partitions that are not there", fetch_unknown),
     ("fetches and leaves its session", fetch_known),
     ("waits for records and is gone", fetch_for_ever),
@@ -78,7 +78,7 @@ const VISITS: &[(&str, Visit)] = &[
 
 #[test]
 fn client_state_is_freed_when_it_expires() {
-    let mut node = TestNode::start(SOON);
+    let mut node = TestNode::start(SHORT_EXPIRY);
     let on = node.connect();
     create(&mut node, on, TOPIC);
     make_coordinators(&mut node, on);
@@ -87,8 +87,8 @@ fn client_state_is_freed_when_it_expires() {
     }
     // The first visits create permanent state, such as topics and map capacity.
     let mut number = 0;
-    let mut round = |node: &mut TestNode, visit: Visit| {
-        for _ in 0..EACH {
+    let mut round = |node: &mut TestNode, visit: Scenario| {
+        for _ in 0..REQUESTS_PER_ROUND {
             number += 1;
             let on = node.connect();
             visit(node, on, number);
@@ -98,16 +98,16 @@ fn client_state_is_freed_when_it_expires() {
         node.forget();
     };
     let mut wrong = Vec::new();
-    for (what, visit) in VISITS {
+    for (what, visit) in SCENARIOS {
         round(&mut node, *visit);
-        let mut kept = || kept_memory(|| round(&mut node, *visit)) / EACH as i64;
+        let mut kept = || kept_memory(|| round(&mut node, *visit)) / REQUESTS_PER_ROUND as i64;
         // A shared buffer may grow once, but a leak shows in every round.
         let kept = match kept() {
-            few @ ..=KEPT_BYTES_MAX => few,
+            few @ ..=RETAINED_BYTES_MAX => few,
             _ => kept(),
         };
         println!("{kept} bytes: {what}");
-        if kept > KEPT_BYTES_MAX {
+        if kept > RETAINED_BYTES_MAX {
             wrong.push(format!("{what}: {kept} bytes stay of each"));
         }
     }
@@ -171,8 +171,8 @@ fn fetch_known(node: &mut TestNode, on: ConnectionId, _: u64) {
 
 fn fetch_for_ever(node: &mut TestNode, on: ConnectionId, _: u64) {
     let request = FetchRequest {
-        max_wait_ms: FOR_EVER,
-        min_bytes: FOR_EVER,
+        max_wait_ms: FOREVER,
+        min_bytes: FOREVER,
         ..fetch(0..1)
     };
     node.send(on, 11, &request);
@@ -269,7 +269,7 @@ pub fn first_batch(name: Option<Str>, (id, epoch): Producer, value: &[u8]) -> Pr
     ProduceRequest {
         transactional_id: name,
         acks: -1,
-        timeout_ms: FOR_EVER,
+        timeout_ms: FOREVER,
         topic_data: vec![TopicProduceData {
             name: TOPIC.into(),
             partition_data: vec![PartitionProduceData {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use milena_broker::{Machine, metrics};
+use milena_broker::{SystemStats, metrics};
 use milena_metrics::{Family, Label, Sink};
 
 use crate::test_node::TestNode;
@@ -45,9 +45,9 @@ fn page(node: &TestNode) -> Page {
 fn each_name_is_exported_once_and_totals_never_decrease() {
     let mut node = TestNode::start("offsets.topic.replication.factor=1\n");
     let counts = &node.parts.broker.view.counts;
-    counts.machine.set(Machine {
+    counts.machine.set(SystemStats {
         network_idle: Some(0.0),
-        ..Machine::default()
+        ..SystemStats::default()
     });
     let client = node.connect();
     create(&mut node, client, TOPIC);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp};
-use milena_broker::start::{Bound, Parts, start};
-use milena_broker::{Outbox, PaceWatch};
+use milena_broker::start::{HostInfo, Parts, start};
+use milena_broker::{Outbox, IoWatchdog};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
 use milena_node_dirs::format::{FormatRequest, format};
@@ -26,7 +26,7 @@ fn node() -> Parts {
     let (config, _) = NodeConfig::from_properties(&properties).unwrap();
     let request = FormatRequest::new(&config, CLUSTER);
     format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
-    let bound = Bound {
+    let bound = HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,
@@ -41,7 +41,7 @@ fn node() -> Parts {
 fn an_unresponsive_directory_is_avoided_until_it_responds() {
     let broker = node().broker;
     let (one, other) = (broker.partitions.dirs.get(0), broker.partitions.dirs.get(1));
-    let mut watch = PaceWatch::new(broker.partitions.clone());
+    let mut watch = IoWatchdog::new(broker.partitions.clone());
     let mut look = |millis| watch.look(at(millis), &mut Outbox::default());
     look(0);
     let waits = one.pace.begin();
@@ -65,7 +65,7 @@ fn an_unresponsive_directory_is_avoided_until_it_responds() {
 fn a_process_pause_is_not_attributed_to_a_device() {
     let broker = node().broker;
     let one = broker.partitions.dirs.get(0);
-    let mut watch = PaceWatch::new(broker.partitions.clone());
+    let mut watch = IoWatchdog::new(broker.partitions.clone());
     let mut look = |millis| watch.look(at(millis), &mut Outbox::default());
     look(0);
     let _waits = one.pace.begin();

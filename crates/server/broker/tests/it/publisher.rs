@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp, TopicIdPartition, Uuid};
-use milena_broker::start::{Bound, Parts, start};
+use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::{Mailbox, MetadataEvent, Outbox, Action, Publisher};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
@@ -38,7 +38,7 @@ fn start_on(disk: &Arc<dyn Disk>) -> Parts {
     let (config, _) = NodeConfig::from_properties(&Properties::parse(NODE).unwrap()).unwrap();
     let request = FormatRequest::new(&config, CLUSTER);
     format(disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
-    let bound = Bound {
+    let bound = HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use milena_auth::NoKerberos;
 use milena_base::{ErrorCode, Instant, Prng, Timestamp};
-use milena_broker::start::{Bound, start};
+use milena_broker::start::{HostInfo, start};
 use milena_broker::{Mailbox, Outbox, Quorum};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
@@ -37,7 +37,7 @@ fn elected(extra: &[(&str, &str)]) -> Quorum {
         properties.set(*key, *value);
     }
     let (config, _) = NodeConfig::from_properties(&properties).expect("good");
-    let bound = Bound {
+    let bound = HostInfo {
         ports: vec![29193],
         host: "here".into(),
         cores: 1,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use milena_base::Timestamp;
-use milena_broker::{CoordinatorEvent, Lane, Mailbox, Outbox, Action, SurveyEvent};
+use milena_broker::{CoordinatorEvent, PeerChannel, Mailbox, Outbox, Action, SurveyEvent};
 use milena_disk::OsDisk;
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -121,7 +121,7 @@ fn a_misrouted_transactional_commit_is_routed_again_instead_of_handed_off() {
         };
         let mut out = Outbox::default();
         node.parts.groups.shards[*mailbox].step(event, node.now, &mut out);
-        matches!(&out.actions[..], [Action::Groups(CoordinatorEvent::Own(event))]
+        matches!(&out.actions[..], [Action::Groups(CoordinatorEvent::Specific(event))]
             if format!("{event:?}").starts_with("TxnOffsetCommit"))
     };
     assert_eq!((0..3).filter(is_routed_again).count(), 2);
@@ -196,8 +196,8 @@ fn a_dynamic_number_of_fetchers_is_shared_by_the_threads() {
         node.forget();
         node.pass(3000);
         let lanes = node.calls.iter().map(|(_, call)| call.lane);
-        let lanes: BTreeSet<_> = lanes.filter(|l| matches!(l, Lane::Fetch(_))).collect();
-        assert_eq!(lanes, (0..fetchers).map(Lane::Fetch).collect());
+        let lanes: BTreeSet<_> = lanes.filter(|l| matches!(l, PeerChannel::Fetch(_))).collect();
+        assert_eq!(lanes, (0..fetchers).map(PeerChannel::Fetch).collect());
     }
 }
 

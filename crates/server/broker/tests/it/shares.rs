@@ -34,7 +34,7 @@ struct Member {
 }
 
 /// The acquired ranges: first offset, last offset and delivery count.
-type Got = Vec<(i64, i64, i16)>;
+type AcquiredRanges = Vec<(i64, i64, i16)>;
 
 impl Member {
     fn of(node: &mut TestNode, id: &'static str, topic: Uuid) -> Member {
@@ -86,7 +86,7 @@ impl Member {
     }
 
     /// Acknowledges records and fetches more.
-    fn fetch(&mut self, node: &mut TestNode, acks: &[(i64, i64, i8)], records_max: i32) -> Got {
+    fn fetch(&mut self, node: &mut TestNode, acks: &[(i64, i64, i8)], records_max: i32) -> AcquiredRanges {
         let request = self.request(acks, records_max);
         let response = Member::partition_data(&node.request(self.on, 1, &request));
         assert_eq!((response.error_code, response.acknowledge_error_code), (0, 0));
@@ -120,7 +120,7 @@ impl Member {
     }
 }
 
-fn got(data: &PartitionData) -> Got {
+fn got(data: &PartitionData) -> AcquiredRanges {
     let acquired = data.acquired_records.iter();
     acquired
         .map(|got| (got.first_offset, got.last_offset, got.delivery_count))
@@ -151,7 +151,7 @@ fn create(node: &mut TestNode, name: &'static str, configs: &[(&'static str, &'s
 }
 
 /// The timestamp of all records.
-const MADE: Timestamp = Timestamp(1_795_440_000_000);
+const RECORD_TIMESTAMP: Timestamp = Timestamp(1_795_440_000_000);
 
 /// Produces one batch with this many records.
 fn produce(node: &mut TestNode, topic: &'static str, records: usize) {
@@ -163,7 +163,7 @@ fn produce_with(node: &mut TestNode, topic: &'static str, records: usize, header
     for number in 0..records {
         let value = format!("value {number}");
         let record = NewRecord {
-            timestamp: MADE,
+            timestamp: RECORD_TIMESTAMP,
             key: Some(b"key"),
             value: Some(value.as_bytes()),
             headers: &[(header.0.as_bytes(), Some(header.1.as_bytes()))],
@@ -439,7 +439,7 @@ fn backlog(node: &mut TestNode, topic: &'static str) -> Vec<(i64, i64)> {
     let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, 0);
     for pile in &partition.share_backlog {
-        let made = if pile.records > 0 { MADE.0 } else { -1 };
+        let made = if pile.records > 0 { RECORD_TIMESTAMP.0 } else { -1 };
         assert_eq!(pile.first_timestamp, made);
     }
     let piles = partition.share_backlog.iter();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use milena_auth::NoKerberos;
 use milena_base::{Prng, Timestamp};
-use milena_broker::start::{Bound, start};
+use milena_broker::start::{HostInfo, start};
 use milena_broker::{Mailbox, Outbox};
 use milena_config::{NodeConfig, Properties};
 use milena_disk::{Disk, SimDisk};
@@ -23,8 +23,8 @@ log.dirs=/data
 log.dir.reserve.bytes=8388608
 ";
 
-fn bound() -> Bound {
-    Bound {
+fn bound() -> HostInfo {
+    HostInfo {
         ports: vec![9092, 9093],
         host: "n1".to_owned(),
         cores: 1,

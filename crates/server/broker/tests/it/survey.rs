@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_base::{ErrorCode, Timestamp};
 use milena_broker::survey::Survey;
-use milena_broker::{RawResponse, Lane, PeerCall, SurveyEvent, CallError};
+use milena_broker::{RawResponse, PeerChannel, PeerCall, SurveyEvent, CallError};
 use milena_protocol::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -24,10 +24,10 @@ transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
 ";
 /// A topic that the other broker leads.
-const FAR: &str = "far";
+const REMOTE_TOPIC: &str = "far";
 /// Its end offset and the timestamp of its records.
-const FAR_END: i64 = 50;
-const FAR_TIME: i64 = 1_000;
+const REMOTE_END: i64 = 50;
+const REMOTE_TIME: i64 = 1_000;
 
 fn batch(count: usize, timestamp: i64) -> Records {
     let mut builder = BatchBuilder::new(Codec::NONE);
@@ -230,11 +230,11 @@ fn far_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
         ApiKey::ListOffsets => {
             let partition = list_offsets_response::ListOffsetsPartitionResponse {
-                offset: FAR_END,
+                offset: REMOTE_END,
                 ..Default::default()
             };
             let topic = list_offsets_response::ListOffsetsTopicResponse {
-                name: FAR.into(),
+                name: REMOTE_TOPIC.into(),
                 partitions: vec![partition],
             };
             let topics = vec![topic];
@@ -243,7 +243,7 @@ fn far_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
                 ..Default::default()
             })
         }
-        ApiKey::Fetch => far_records(batch(1, FAR_TIME), 0),
+        ApiKey::Fetch => far_records(batch(1, REMOTE_TIME), 0),
         _ => Err(CallError::Unknown),
     }
 }
@@ -251,13 +251,13 @@ fn far_leader(call: &PeerCall) -> Result<RawResponse, CallError> {
 fn far_records(records: Records, error_code: i16) -> Result<RawResponse, CallError> {
     let partition = fetch_response::PartitionData {
         error_code,
-        high_watermark: FAR_END,
-        last_stable_offset: FAR_END,
+        high_watermark: REMOTE_END,
+        last_stable_offset: REMOTE_END,
         records: Some(records),
         ..Default::default()
     };
     let topic = fetch_response::FetchableTopicResponse {
-        topic: FAR.into(),
+        topic: REMOTE_TOPIC.into(),
         partitions: vec![partition],
         ..Default::default()
     };
@@ -272,16 +272,16 @@ fn far_marker(call: &PeerCall) -> Result<RawResponse, CallError> {
     if call.request.api() != ApiKey::Fetch {
         return far_leader(call);
     }
-    let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(FAR_TIME));
+    let marker = marker_batch(ControlType::Commit, 1, 0, 0, Timestamp(REMOTE_TIME));
     let mut bytes = marker.unwrap().to_bytes().to_vec();
-    bytes[..8].copy_from_slice(&(FAR_END - 1).to_be_bytes());
+    bytes[..8].copy_from_slice(&(REMOTE_END - 1).to_be_bytes());
     far_records(Records::Bytes(bytes.into()), 0)
 }
 
 /// Retention has deleted everything, so the log starts at its end.
 fn far_deleted(call: &PeerCall) -> Result<RawResponse, CallError> {
     match call.request.api() {
-        ApiKey::Fetch => far_records(batch(1, FAR_TIME), ErrorCode::OffsetOutOfRange.code()),
+        ApiKey::Fetch => far_records(batch(1, REMOTE_TIME), ErrorCode::OffsetOutOfRange.code()),
         _ => far_leader(call),
     }
 }
@@ -293,11 +293,11 @@ fn a_marker_at_a_remote_leader_is_not_lag_even_if_it_was_deleted() {
         let on = node.connect();
         make_coordinators(&mut node, on);
         register_other(&mut node, true);
-        create_at(&mut node, FAR, 1, &[2]);
+        create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
         node.peers = leader;
-        commit(&mut node, FAR, FAR_END - 1);
+        commit(&mut node, REMOTE_TOPIC, REMOTE_END - 1);
         let survey = watch(&mut node, 12);
-        assert_eq!(place(&node, &survey), (FAR_END - 1, Some(0), Some(0)));
+        assert_eq!(place(&node, &survey), (REMOTE_END - 1, Some(0), Some(0)));
     }
 }
 
@@ -317,11 +317,11 @@ fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     let on = node.connect();
     make_coordinators(&mut node, on);
     register_other(&mut node, true);
-    create_at(&mut node, FAR, 1, &[2]);
+    create_at(&mut node, REMOTE_TOPIC, 1, &[2]);
     node.peers = far_leader;
-    commit(&mut node, FAR, 30);
+    commit(&mut node, REMOTE_TOPIC, 30);
     let survey = watch(&mut node, 10);
-    let age = (node.now.wall.0 - FAR_TIME) / 1_000;
+    let age = (node.now.wall.0 - REMOTE_TIME) / 1_000;
     let (offset, lag, seconds) = place(&node, &survey);
     assert_eq!((offset, lag), (30, Some(20)));
     assert!((age..=age + 1).contains(&seconds.unwrap()), "{seconds:?}");
@@ -331,5 +331,5 @@ fn a_remote_leader_is_queried_while_the_metrics_are_scraped() {
     node.forget();
     node.pass(200_000);
     let mut calls = node.calls.iter();
-    assert!(calls.all(|(_, call)| call.lane != Lane::Survey));
+    assert!(calls.all(|(_, call)| call.lane != PeerChannel::Survey));
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use milena_auth::{NoKerberos, Principal};
 use milena_base::{Instant, Now, Prng, Timestamp};
-use milena_broker::start::{Bound, Parts, start};
+use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::{
-    RawResponse, Authorizer, Caller, ClientEnd, ConnectionId, Mailbox, Outbox, PeerCall, Action, Reply,
+    RawResponse, Authorizer, Caller, ClientConnection, ConnectionId, Mailbox, Outbox, PeerCall, Action, Reply,
     StripedArc, CallError, each_mailbox,
 };
 use milena_config::{NodeConfig, Properties};
@@ -81,7 +81,7 @@ impl TestNode {
         let mut request = FormatRequest::new(&config, CLUSTER);
         request.ignore_formatted = true;
         format(&disk, &request, &mut Prng::new(1), Timestamp(1)).unwrap();
-        let bound = Bound {
+        let bound = HostInfo {
             ports: vec![9092, 9093],
             host: "n1".to_owned(),
             cores: 1,
@@ -158,10 +158,10 @@ impl TestNode {
                 self.calls.push((now, *call));
             }
             Action::Deferred(work) => work.carry_out(now, out),
-            Action::Large(reply) => reply.send(out),
+            Action::LargeReply(reply) => reply.send(out),
             Action::BrokerEpoch(epoch) => parts.broker.view.set_broker_epoch(epoch),
             Action::Unfenced => self.serves = true,
-            Action::WaiterDeadline | Action::Left => {}
+            Action::WaiterDeadline | Action::ShutdownApproved => {}
             Action::Halt(reason) => panic!("the node halts: {reason}"),
             action => unreachable!("{action:?} is for a mailbox"),
         }
@@ -276,7 +276,7 @@ impl TestNode {
             body,
         };
         let host = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let client = ClientEnd {
+        let client = ClientConnection {
             connection: on,
             host,
             port: 0,

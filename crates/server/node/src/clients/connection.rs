@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use milena_broker::{ClientEnd, ListenerKind, Outbox, Reply, RequestKind, serves};
-use milena_connection::{Connection, Expects, Frame, Incoming, Next, Refused};
+use milena_broker::{ClientConnection, ListenerKind, Outbox, Reply, RequestKind, serves};
+use milena_connection::{Connection, ExpectedFrame, Frame, Incoming, Next, ProtocolError};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
@@ -19,15 +19,15 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 
 use crate::clients::request_times::RequestTimes;
-use crate::clients::transmit::{Sent, Transmit};
-use crate::connections::memory::{Claim, RequestMemory};
+use crate::clients::transmit::{WriteOutcome, Transmit};
+use crate::connections::memory::{Reservation, RequestMemory};
 use crate::connections::{SequencedReply, Traffic};
 use crate::edge::Edge;
 use crate::edge::offload::Work;
 use crate::os::socket::close_gracefully;
 use crate::threads::network_threads;
 use crate::tls::Tls;
-use crate::tls::handshake::LOGIN_MAX;
+use crate::tls::handshake::LOGIN_TIMEOUT;
 
 /// A TLS handshake begins with these bytes, which would be the length of a very large request.
 const TLS_HANDSHAKE: [u8; 2] = [0x16, 0x03];
@@ -43,7 +43,7 @@ const NEVER: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 /// The peer of a connection.
 pub struct Peer {
     pub address: std::net::SocketAddr,
-    pub end: ClientEnd,
+    pub end: ClientConnection,
     /// The authentication deadline. `None` on a listener without SASL, and after it has been checked.
     pub login_deadline: Option<Instant>,
     pub traffic: Arc<Traffic>,
@@ -62,7 +62,7 @@ pub async fn serve(
         ListenerKind::Controller => RequestMemory::default(),
         ListenerKind::Broker => edge.request_memory.clone(),
     };
-    let mut task = Task {
+    let mut task = ConnectionTask {
         logs_in: peer.end.session.has_login(),
         connection: Connection::new(edge.limits),
         claim: memory.claim(),
@@ -111,9 +111,9 @@ impl Wait {
     }
 }
 
-struct Task {
+struct ConnectionTask {
     connection: Connection,
-    claim: Claim,
+    claim: Reservation,
     transmit: Transmit,
     /// `None` on a listener without TLS.
     tls: Option<Box<Tls>>,
@@ -129,14 +129,14 @@ struct Task {
 
 /// This also runs after a panic, so that the last request's effects on others, such as responses to parked requests,
 /// are still delivered.
-impl Drop for Task {
+impl Drop for ConnectionTask {
     fn drop(&mut self) {
         self.edge.deliver(&mut self.outbox);
         self.edge.close(&self.peer.end);
     }
 }
 
-impl Task {
+impl ConnectionTask {
     async fn run(
         &mut self,
         stream: &mut TcpStream,
@@ -226,13 +226,13 @@ impl Task {
     }
 
     /// Logs why the connection is closed, at most once a minute because such clients keep reconnecting.
-    fn log_protocol_error(&self, reason: &Refused) {
+    fn log_protocol_error(&self, reason: &ProtocolError) {
         let (peer, listener) = (self.peer.address, self.peer.end.listener);
         if self.peer.end.session.is_refused() {
             // The failed login is logged already.
             return debug!(%peer, "connection closed: {reason}");
         }
-        let speaks_tls = matches!(reason, Refused::FrameLength { announced, .. }
+        let speaks_tls = matches!(reason, ProtocolError::FrameLength { announced, .. }
             if announced.to_be_bytes().starts_with(&TLS_HANDSHAKE));
         let listener = self.edge.broker.view.listener_name(listener);
         match self.edge.client_error_is_due(peer.ip()) {
@@ -261,7 +261,7 @@ impl Task {
         if let Some(count) = self.edge.client_error_is_due(peer.ip()) {
             let (listener, seconds) = (
                 self.edge.broker.view.listener_name(listener),
-                LOGIN_MAX.as_secs(),
+                LOGIN_TIMEOUT.as_secs(),
             );
             warn!(%peer, listener, count, "connection closed: the client did not authenticate within {seconds} s");
         }
@@ -310,7 +310,7 @@ impl Task {
         if !self.logs_in {
             return;
         }
-        let is_in = session.expects() == Expects::Request;
+        let is_in = session.expects() == ExpectedFrame::Request;
         if session.is_refused() {
             traffic.refused_logins.add(1);
         } else if is_in {
@@ -427,9 +427,9 @@ impl Task {
                 Some(tls) => self.transmit.write_encrypted(tls, writing.as_ref())?,
             };
             match sent {
-                Sent::All => {}
-                Sent::Full => return Ok(Wait::Socket),
-                Sent::NotCached(slice) => {
+                WriteOutcome::All => {}
+                WriteOutcome::Full => return Ok(Wait::Socket),
+                WriteOutcome::NotCached(slice) => {
                     let read = network_threads::read_cold(move || slice.read_into_cache());
                     return Ok(Wait::Disk(Box::pin(read)));
                 }

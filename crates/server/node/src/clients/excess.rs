@@ -10,11 +10,11 @@ use tracing::info;
 
 use crate::edge::Edge;
 
-const PAUSE: Duration = Duration::from_millis(300);
+const CHECK_INTERVAL: Duration = Duration::from_millis(300);
 
 pub async fn watch(edge: Arc<Edge>) {
     loop {
-        sleep(PAUSE).await;
+        sleep(CHECK_INTERVAL).await;
         let max_connections = edge.broker.view.layers().current().int("max.connections");
         let allowed = max_connections.max(0) as usize;
         // Admission still counts the connections closed last time, until their tasks exit.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{ClientEnd, ListenerKind, Action};
+use milena_broker::{ClientConnection, ListenerKind, Action};
 use milena_web::Sockets;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -13,17 +13,17 @@ use tracing::{debug, warn};
 
 use crate::clients::connection::{Peer, serve};
 use crate::clients::excess::is_protected;
-use crate::connections::Opened;
-use crate::connections::admission::{Limits, NotAdmitted, Ticket, named_hosts};
+use crate::connections::ConnectionHandles;
+use crate::connections::admission::{Limits, AdmissionError, Ticket, named_hosts};
 use crate::connections::connection_rates::Rates;
 use crate::edge::Edge;
 use crate::os::socket::SocketOptions;
 use crate::threads::network_threads;
-use crate::tls::handshake::{self, Accepted, LOGIN_MAX, Refused};
+use crate::tls::handshake::{self, Accepted, LOGIN_TIMEOUT, HandshakeError};
 
 /// The backoff after a failed accept (no descriptors left) and between checks for a free slot, which avoids a busy
 /// loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Binds a listener. This is the first step of startup, so that a port in use is reported immediately.
 pub fn bind(host: &str, port: u16, options: SocketOptions) -> io::Result<Sockets> {
@@ -61,7 +61,7 @@ pub async fn accept(sockets: Sockets, index: usize, edge: Arc<Edge>) {
             }
             Err(error) => {
                 log_accept_error(&edge, &error.to_string());
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -74,8 +74,8 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
     };
     let ticket = match ticket {
         Ok(ticket) => ticket,
-        Err(NotAdmitted::Rate(pause)) => return refuse_after(pause, stream, address, edge),
-        Err(NotAdmitted::Files) => {
+        Err(AdmissionError::Rate(pause)) => return refuse_after(pause, stream, address, edge),
+        Err(AdmissionError::Files) => {
             return log_accept_error(
                 edge,
                 "the process has reached its limit of open files (ulimit -n)",
@@ -87,7 +87,7 @@ async fn start(stream: TcpStream, address: SocketAddr, listener: usize, edge: &A
     };
     let edge = edge.clone();
     network_threads::spawn(async move {
-        let login_deadline = Instant::now() + LOGIN_MAX;
+        let login_deadline = Instant::now() + LOGIN_TIMEOUT;
         if let Some(accepted) = accept_tls(stream, address, listener, &edge).await {
             serve_accepted(accepted, address, listener, login_deadline, edge).await;
         }
@@ -117,8 +117,8 @@ async fn accept_tls(
     // Boxed, since it is large and not needed any more when requests are served.
     let reason = match Box::pin(handshake::accept(stream, &tls, has_sasl)).await {
         Ok(accepted) => return Some(accepted),
-        Err(Refused::Closed) => return None,
-        Err(Refused::Because(reason)) => reason,
+        Err(HandshakeError::Closed) => return None,
+        Err(HandshakeError::Failed(reason)) => reason,
     };
     edge.connections.refused(listener);
     if let Some(count) = edge.client_error_is_due(address.ip()) {
@@ -136,7 +136,7 @@ async fn serve_accepted(
     login_deadline: Instant,
     edge: Arc<Edge>,
 ) {
-    let Opened {
+    let ConnectionHandles {
         id,
         replies,
         traffic,
@@ -150,7 +150,7 @@ async fn serve_accepted(
     }
     // This fails only for a closed connection, for which the address does not matter.
     let own = accepted.stream.local_addr().unwrap_or(address);
-    let end = ClientEnd {
+    let end = ClientConnection {
         connection: id,
         host: address.ip(),
         port: address.port(),
@@ -190,7 +190,7 @@ async fn admit_to_quorum(
     address: SocketAddr,
     listener: usize,
     edge: &Edge,
-) -> Result<Ticket, NotAdmitted> {
+) -> Result<Ticket, AdmissionError> {
     let own = |key: &str| {
         let name = edge.broker.view.listener_name(listener).to_lowercase();
         let layers = edge.broker.view.layers();
@@ -212,7 +212,7 @@ async fn admit(
     address: SocketAddr,
     listener: usize,
     edge: &Arc<Edge>,
-) -> Result<Ticket, NotAdmitted> {
+) -> Result<Ticket, AdmissionError> {
     let name = edge.broker.view.listener_name(listener);
     let is_protected = is_protected(edge, listener);
     let rates = {
@@ -236,10 +236,10 @@ async fn wait_for_rate_limit(
     listener: usize,
     rates: &Rates,
     edge: &Edge,
-) -> Result<(), NotAdmitted> {
+) -> Result<(), AdmissionError> {
     let (counted, now) = (&edge.connection_rates, edge.clock.now().mono);
     let throttle = counted.count(address.ip(), listener, rates, now);
-    match throttle.map_err(NotAdmitted::Rate)? {
+    match throttle.map_err(AdmissionError::Rate)? {
         Duration::ZERO => {}
         pause => tokio::time::sleep(pause).await,
     }
@@ -247,11 +247,11 @@ async fn wait_for_rate_limit(
 }
 
 async fn wait_for_capacity(
-    admit: impl Fn() -> Result<Ticket, NotAdmitted>,
-) -> Result<Ticket, NotAdmitted> {
+    admit: impl Fn() -> Result<Ticket, AdmissionError>,
+) -> Result<Ticket, AdmissionError> {
     loop {
         match admit() {
-            Err(NotAdmitted::Total) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            Err(AdmissionError::Total) => tokio::time::sleep(ACCEPT_BACKOFF).await,
             admitted => return admitted,
         }
     }
@@ -260,7 +260,7 @@ async fn wait_for_capacity(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use milena_broker::Lane;
+    use milena_broker::PeerChannel;
     use milena_config::{NodeConfig, Properties};
     use rustix::net::sockopt;
     use tokio::net::TcpListener;
@@ -343,8 +343,8 @@ mod tests {
             })
         };
         // Linux doubles the requested size.
-        assert_eq!(received(Lane::Fetch(1)), 40_000);
-        assert!(received(Lane::Quorum) > 40_000);
+        assert_eq!(received(PeerChannel::Fetch(1)), 40_000);
+        assert!(received(PeerChannel::Quorum) > 40_000);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{RequestCounts, RequestKind, Timing, RequestTimings};
+use milena_broker::{RequestCounts, RequestKind, RequestTimer, RequestTimings};
 use milena_connection::Incoming;
 
 use crate::os::clock::Clock;
@@ -13,7 +13,7 @@ use crate::os::clock::Clock;
 /// One connection's timed requests, in order.
 #[derive(Default)]
 pub struct RequestTimes {
-    timed: VecDeque<(u64, Timing)>,
+    timed: VecDeque<(u64, RequestTimer)>,
     /// When the first request of the last read started. Later ones count as queued since then.
     arrived: Option<Instant>,
 }
@@ -37,7 +37,7 @@ impl RequestTimes {
         let Some(weight) = weight else {
             return false;
         };
-        let timing = Timing {
+        let timing = RequestTimer {
             kind: RequestKind::of(incoming.api, false),
             weight,
             body_bytes: incoming.body.len(),
@@ -52,7 +52,7 @@ impl RequestTimes {
         true
     }
 
-    fn find(&mut self, sequence: u64) -> Option<&mut Timing> {
+    fn find(&mut self, sequence: u64) -> Option<&mut RequestTimer> {
         let mut timed = self.timed.iter_mut();
         timed
             .find(|(own, _)| *own == sequence)
@@ -90,8 +90,8 @@ impl RequestTimes {
     }
 
     /// Records that the responses before sequence `before` have been sent.
-    pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(Timing, RequestTimings)> {
-        let is_out = |(sequence, _): &(u64, Timing)| *sequence < before;
+    pub fn sent(&mut self, before: u64, clock: &Clock) -> Vec<(RequestTimer, RequestTimings)> {
+        let is_out = |(sequence, _): &(u64, RequestTimer)| *sequence < before;
         if !self.timed.front().is_some_and(is_out) {
             return Vec::new();
         }

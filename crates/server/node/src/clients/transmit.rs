@@ -33,7 +33,7 @@ thread_local! {
 }
 
 /// Why a write has ended.
-pub enum Sent {
+pub enum WriteOutcome {
     All,
     /// The socket would block.
     Full,
@@ -69,21 +69,21 @@ impl Transmit {
     /// Writes until everything is sent, the socket is full, or a disk read would block.
     ///
     /// Fails with `ConnectionAborted`, without sending any of it, if a file slice was truncated after it was selected.
-    pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<Sent> {
+    pub fn write(&mut self, socket: &WriteHalf<'_>) -> io::Result<WriteOutcome> {
         loop {
             self.read_small()?;
             if let Some(slice) = self.uncached_front() {
-                return Ok(Sent::NotCached(slice));
+                return Ok(WriteOutcome::NotCached(slice));
             }
             let result = match self.parts.front() {
-                None => return Ok(Sent::All),
+                None => return Ok(WriteOutcome::All),
                 Some(Part::Bytes(_)) => self.write_bytes(socket),
                 Some(Part::Slice(slice)) => send_slice(socket, slice, self.cached),
             };
             match result {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => self.advance(count),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(Sent::Full),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(WriteOutcome::Full),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -91,16 +91,16 @@ impl Transmit {
     }
 
     /// Like [`Transmit::write`], through TLS.
-    pub fn write_encrypted(&mut self, tls: &mut Tls, socket: &TcpStream) -> io::Result<Sent> {
+    pub fn write_encrypted(&mut self, tls: &mut Tls, socket: &TcpStream) -> io::Result<WriteOutcome> {
         loop {
             if !tls.flush(socket)? {
-                return Ok(Sent::Full);
+                return Ok(WriteOutcome::Full);
             }
             if let Some(slice) = self.uncached_front() {
-                return Ok(Sent::NotCached(slice));
+                return Ok(WriteOutcome::NotCached(slice));
             }
             let count = match self.parts.front() {
-                None => return Ok(Sent::All),
+                None => return Ok(WriteOutcome::All),
                 Some(Part::Bytes(bytes))
                     if self.parts.len() == 1 || bytes.len() >= ENCRYPT_BYTES_MAX =>
                 {

@@ -68,11 +68,11 @@ pub fn named_hosts(config: &NodeConfig) -> Vec<String> {
 }
 
 /// Refused connections stay open briefly. Beyond this many, they are closed immediately.
-const REFUSED_MAX: usize = 1000;
+const REJECTED_MAX: usize = 1000;
 
 /// Why a connection is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotAdmitted {
+pub enum AdmissionError {
     /// `max.connections.per.ip` is reached: the connection is closed.
     Address,
     /// `max.connections` is reached: the connection waits until another one closes.
@@ -132,29 +132,29 @@ impl Admission {
 
     /// Admits a connection on a controller listener. Only the file limit and the listener's own limit apply, so clients
     /// cannot lock out other nodes.
-    pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<Ticket, NotAdmitted> {
+    pub fn admit_to_quorum(&self, listener: usize, max: usize) -> Result<Ticket, AdmissionError> {
         let mut counts = self.counts();
         if self.lacks_files(&counts, true) {
-            return Err(NotAdmitted::Files);
+            return Err(AdmissionError::Files);
         }
         let of_listener = counts.of_listener.entry(listener).or_default();
         if *of_listener >= max {
-            return Err(NotAdmitted::Total);
+            return Err(AdmissionError::Total);
         }
         *of_listener += 1;
         counts.of_quorum += 1;
-        Ok(self.ticket(Of::Quorum(listener)))
+        Ok(self.ticket(TicketKind::Quorum(listener)))
     }
 
     /// Counts a refused connection that stays open briefly. Returns `None` if it must be closed now.
     pub fn refuse(&self) -> Option<Ticket> {
         let mut counts = self.counts();
-        let has_capacity = counts.refused < REFUSED_MAX && !self.lacks_files(&counts, false);
+        let has_capacity = counts.refused < REJECTED_MAX && !self.lacks_files(&counts, false);
         counts.refused += usize::from(has_capacity);
-        has_capacity.then(|| self.ticket(Of::Refused))
+        has_capacity.then(|| self.ticket(TicketKind::Refused))
     }
 
-    fn ticket(&self, of: Of) -> Ticket {
+    fn ticket(&self, of: TicketKind) -> Ticket {
         let admission = self.clone();
         Ticket { admission, of }
     }
@@ -165,34 +165,34 @@ impl Admission {
         address: IpAddr,
         listener: usize,
         limits: &Limits,
-    ) -> Result<Ticket, NotAdmitted> {
+    ) -> Result<Ticket, AdmissionError> {
         let mut counts = self.counts();
         let of_address = counts.of_address.get(&address).copied().unwrap_or(0);
         if of_address >= limits.of_address {
-            return Err(NotAdmitted::Address);
+            return Err(AdmissionError::Address);
         }
         if self.lacks_files(&counts, limits.total.is_none()) {
-            return Err(NotAdmitted::Files);
+            return Err(AdmissionError::Files);
         }
         let of_listener = counts.of_listener.get(&listener).copied().unwrap_or(0);
         let is_full = limits.total.is_some_and(|total| counts.total >= total);
         if is_full || of_listener >= limits.of_listener {
-            return Err(NotAdmitted::Total);
+            return Err(AdmissionError::Total);
         }
         counts.total += 1;
         counts.of_listener.insert(listener, of_listener + 1);
         counts.of_address.insert(address, of_address + 1);
-        Ok(self.ticket(Of::Client(address, listener)))
+        Ok(self.ticket(TicketKind::Client(address, listener)))
     }
 }
 
 /// Counts as a connection until it is dropped.
 pub struct Ticket {
     admission: Admission,
-    of: Of,
+    of: TicketKind,
 }
 
-enum Of {
+enum TicketKind {
     /// A client's address and listener.
     Client(IpAddr, usize),
     /// A controller's listener.
@@ -204,12 +204,12 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         let mut counts = self.admission.counts();
         let (address, listener) = match self.of {
-            Of::Client(address, listener) => (address, listener),
-            Of::Quorum(listener) => {
+            TicketKind::Client(address, listener) => (address, listener),
+            TicketKind::Quorum(listener) => {
                 *counts.of_listener.entry(listener).or_default() -= 1;
                 return counts.of_quorum -= 1;
             }
-            Of::Refused => return counts.refused -= 1,
+            TicketKind::Refused => return counts.refused -= 1,
         };
         counts.total -= 1;
         if let Some(count) = counts.of_listener.get_mut(&listener) {
@@ -240,13 +240,13 @@ mod tests {
         let first = admission.admit(one, 0, &limits(Some(3)));
         let second = admission.admit(one, 0, &limits(Some(3)));
         let refused = |address, total| admission.admit(address, 0, &limits(total)).err();
-        assert_eq!(refused(one, Some(3)), Some(NotAdmitted::Address));
+        assert_eq!(refused(one, Some(3)), Some(AdmissionError::Address));
         let third = admission.admit(other, 0, &limits(Some(3)));
-        assert_eq!(refused(other, Some(3)), Some(NotAdmitted::Total));
+        assert_eq!(refused(other, Some(3)), Some(AdmissionError::Total));
         assert_eq!(refused(other, None), None, "a protected listener");
         let fourth = admission.admit(other, 0, &limits(None));
         let last = IpAddr::from([127, 0, 0, 3]);
-        assert_eq!(refused(last, None), Some(NotAdmitted::Total), "a listener");
+        assert_eq!(refused(last, None), Some(AdmissionError::Total), "a listener");
         assert!(admission.admit(last, 1, &limits(None)).is_ok(), "another");
         drop((first, fourth));
         assert_eq!(refused(one, Some(3)), None);
@@ -261,7 +261,7 @@ mod tests {
         let first = admission.admit_to_quorum(1, 1);
         assert!(first.is_ok());
         let refused = admission.admit_to_quorum(1, 1).err();
-        assert_eq!(refused, Some(NotAdmitted::Total));
+        assert_eq!(refused, Some(AdmissionError::Total));
         drop(first);
         assert!(admission.admit_to_quorum(1, 1).is_ok());
     }
@@ -287,11 +287,11 @@ mod tests {
         let controller = admission.admit_to_quorum(1, usize::MAX);
         assert!(controller.is_ok());
         let refused = admit(Some(usize::MAX)).err();
-        assert_eq!(refused, Some(NotAdmitted::Files));
+        assert_eq!(refused, Some(AdmissionError::Files));
         let node = admit(None);
         assert!(node.is_ok(), "between nodes there is one more");
         let refused = admission.admit_to_quorum(1, usize::MAX).err();
-        assert_eq!(refused, Some(NotAdmitted::Files));
+        assert_eq!(refused, Some(AdmissionError::Files));
         drop((controller, node));
         assert!(admit(Some(usize::MAX)).is_ok(), "there is room again");
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use milena_base::Instant;
 use milena_config::NodeConfig;
-use milena_quota::{Rate, Recent, Windows};
+use milena_quota::{Rate, ExpiringMap, Windows};
 
 /// The maximum number of addresses tracked.
 const ADDRESSES_MAX: usize = 50_000;
@@ -47,7 +47,7 @@ impl Rates {
 struct Counts {
     of_all: Rate,
     of_listener: HashMap<usize, Rate>,
-    of_address: Recent<IpAddr, Rate>,
+    of_address: ExpiringMap<IpAddr, Rate>,
 }
 
 /// Measures the rates of new connections.
@@ -64,7 +64,7 @@ impl ConnectionRates {
             counts: Mutex::new(Counts {
                 of_all: Rate::default(),
                 of_listener: HashMap::new(),
-                of_address: Recent::new(windows.whole(), ADDRESSES_MAX),
+                of_address: ExpiringMap::new(windows.whole(), ADDRESSES_MAX),
             }),
         }
     }
@@ -113,7 +113,7 @@ mod tests {
         count: 11,
         each: Duration::from_secs(1),
     };
-    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const LOCALHOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[test]
     fn a_listener_can_have_a_separate_rate() {
@@ -140,9 +140,9 @@ mod tests {
             of_address: Some(1.0),
         };
         let come = |address| arrivals.count(address, 0, &rates, Instant::ZERO);
-        let first = (0..10).map(|_| come(HERE));
+        let first = (0..10).map(|_| come(LOCALHOST));
         assert!({ first }.all(|wait| wait == Ok(Duration::ZERO)));
-        assert_eq!(come(HERE), Err(WINDOWS.each));
+        assert_eq!(come(LOCALHOST), Err(WINDOWS.each));
         let others = (1..=11).map(|last| come([127, 0, 1, last].into()));
         let others = others.collect::<Vec<_>>();
         assert_eq!(others[9], Ok(Duration::ZERO), "20 in 10 seconds");

@@ -9,12 +9,12 @@ use std::time::{Duration, Instant};
 use crate::os::thread;
 
 /// After this time, the next connection triggers a new lookup.
-const KEPT_FOR: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 type Resolve = fn(&str) -> Vec<IpAddr>;
 
 #[derive(Default)]
-struct Known {
+struct Cache {
     addresses: HashMap<String, Vec<IpAddr>>,
     /// When the names were last looked up.
     looked_up: Option<Instant>,
@@ -25,7 +25,7 @@ struct Known {
 #[derive(Clone)]
 pub struct HostNames {
     resolve: Resolve,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Cache>>,
 }
 
 impl Default for HostNames {
@@ -45,7 +45,7 @@ impl HostNames {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, Cache> {
         self.known.lock().expect("no panic while held")
     }
 
@@ -60,7 +60,7 @@ impl HostNames {
     pub fn look_up(&self, hosts: Vec<String>) {
         let mut known = self.known();
         let is_new = |host: &String| !known.addresses.contains_key(host);
-        let is_old = known.looked_up.is_none_or(|at| at.elapsed() > KEPT_FOR);
+        let is_old = known.looked_up.is_none_or(|at| at.elapsed() > CACHE_TTL);
         if known.is_looking || hosts.is_empty() || !is_old && !hosts.iter().any(is_new) {
             return;
         }
@@ -89,17 +89,17 @@ impl HostNames {
 mod tests {
     use super::*;
 
-    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const LOCALHOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[test]
     fn a_name_is_known_once_it_was_looked_up() {
         let names = HostNames::default();
         names.look_up(vec!["localhost".into()]);
-        while !names.has("localhost", HERE) {
+        while !names.has("localhost", LOCALHOST) {
             std::thread::yield_now();
         }
         assert!(!names.has("localhost", [127, 0, 0, 2].into()));
-        assert!(!names.has("elsewhere", HERE));
+        assert!(!names.has("elsewhere", LOCALHOST));
     }
 
     #[test]
@@ -111,6 +111,6 @@ mod tests {
         });
         names.look_up(vec!["silent".into()]);
         names.look_up(vec!["silent".into()]);
-        assert!(!names.has("silent", HERE));
+        assert!(!names.has("silent", LOCALHOST));
     }
 }

@@ -24,8 +24,8 @@ impl RequestMemory {
         Some((self.1, free))
     }
 
-    pub fn claim(&self) -> Claim {
-        Claim {
+    pub fn claim(&self) -> Reservation {
+        Reservation {
             memory: self.clone(),
             held: None,
         }
@@ -33,12 +33,12 @@ impl RequestMemory {
 }
 
 /// The memory that is reserved for the request of one connection.
-pub struct Claim {
+pub struct Reservation {
     memory: RequestMemory,
     held: Option<OwnedSemaphorePermit>,
 }
 
-impl Claim {
+impl Reservation {
     /// Frees the memory of an earlier request. Returns how much has to be reserved before more of the current one is read.
     pub fn missing(&mut self, input: &Input) -> u32 {
         if self.memory.0.is_none() {

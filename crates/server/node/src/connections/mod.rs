@@ -11,7 +11,7 @@ use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use milena_base::Instant;
 use milena_broker::{ConnectionId, ListenerTraffic, Reply, ReplyTo, Stripes};
-use milena_metrics::Tally;
+use milena_metrics::SingleWriterCounter;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// A reply and the sequence number of its request, sent to the connection's task. It is boxed because every
@@ -21,12 +21,12 @@ pub type SequencedReply = Box<(u64, Reply)>;
 /// One connection's traffic counters. Only its own task updates them.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    pub bytes_in: Tally,
-    pub bytes_out: Tally,
-    pub requests: Tally,
-    pub responses: Tally,
-    pub logins: Tally,
-    pub refused_logins: Tally,
+    pub bytes_in: SingleWriterCounter,
+    pub bytes_out: SingleWriterCounter,
+    pub requests: SingleWriterCounter,
+    pub responses: SingleWriterCounter,
+    pub logins: SingleWriterCounter,
+    pub refused_logins: SingleWriterCounter,
     pub last_request: LastRequest,
 }
 
@@ -44,7 +44,7 @@ impl LastRequest {
     }
 }
 
-struct Open {
+struct OpenConnection {
     replies: UnboundedSender<SequencedReply>,
     listener: usize,
     traffic: Arc<Traffic>,
@@ -53,7 +53,7 @@ struct Open {
 /// A `HashMap` is fine: nothing depends on its order, and this process generates the ids.
 #[derive(Default)]
 struct Table {
-    open: HashMap<ConnectionId, Open>,
+    open: HashMap<ConnectionId, OpenConnection>,
     /// The traffic of closed connections, by listener.
     ended: HashMap<usize, ListenerTraffic>,
 }
@@ -76,7 +76,7 @@ pub struct Connections {
 }
 
 /// The handles for a new connection's task.
-pub struct Opened {
+pub struct ConnectionHandles {
     pub id: ConnectionId,
     /// Responses from other threads arrive here.
     pub replies: UnboundedReceiver<SequencedReply>,
@@ -84,17 +84,17 @@ pub struct Opened {
 }
 
 impl Connections {
-    pub fn open(&self, listener: usize) -> Opened {
+    pub fn open(&self, listener: usize) -> ConnectionHandles {
         let id = ConnectionId(1 + self.last.fetch_add(1, Ordering::Relaxed));
         let (sender, replies) = unbounded_channel();
         let traffic = Arc::new(Traffic::default());
-        let open = Open {
+        let open = OpenConnection {
             replies: sender,
             listener,
             traffic: traffic.clone(),
         };
         write(self.tables.of(id.0)).open.insert(id, open);
-        Opened {
+        ConnectionHandles {
             id,
             replies,
             traffic,

@@ -9,13 +9,13 @@ use crate::edge::shared_mailbox::SharedMailbox;
 use crate::os::clock::Clock;
 use crate::peers::Calls;
 
-pub type Alone<M> = Sender<<M as Mailbox>::Event>;
-pub type Last<M> = Alone<M>;
+pub type Dedicated<M> = Sender<<M as Mailbox>::Event>;
+pub type Last<M> = Dedicated<M>;
 pub type Shared<M> = SharedMailbox<M>;
 pub type BackgroundFetcher<M> = Fetcher<M>;
 
 type ShardOf<S> = <S as HasShards>::Shard;
-pub type AloneShards<S> = Shards<ShardOf<S>, Alone<ShardOf<S>>>;
+pub type DedicatedShards<S> = Shards<ShardOf<S>, Dedicated<ShardOf<S>>>;
 pub type SharedShards<S> = Shards<ShardOf<S>, Shared<ShardOf<S>>>;
 pub type FetcherShards<S> = Shards<ShardOf<S>, Fetcher<ShardOf<S>>>;
 pub type BackgroundFetcherShards<S> = Shards<ShardOf<S>, BackgroundFetcher<ShardOf<S>>>;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use milena_base::Instant;
 use milena_broker::ListenerTraffic;
 
-const OVER: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_secs(60);
 
 /// A sample of the totals since startup.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Mark {
+pub struct Sample {
     pub at: Instant,
     /// The CPU time of all network threads.
     pub computed: Duration,
@@ -21,16 +21,16 @@ pub struct Mark {
 }
 
 #[derive(Default)]
-pub struct LastMinute(Mutex<VecDeque<Mark>>);
+pub struct LastMinute(Mutex<VecDeque<Sample>>);
 
 impl LastMinute {
     /// The baseline for the last minute: the newest sample that is at least a minute old, or else the oldest. Without
     /// any sample, it is the node's startup.
-    pub fn begin(&self, now: &Mark) -> Mark {
+    pub fn begin(&self, now: &Sample) -> Sample {
         let mut marks = self.0.lock().expect("no panic while held");
         while marks
             .get(1)
-            .is_some_and(|next| now.at.since(next.at) >= OVER)
+            .is_some_and(|next| now.at.since(next.at) >= WINDOW)
         {
             marks.pop_front();
         }
@@ -58,9 +58,9 @@ mod tests {
     fn marks_are_kept_for_a_minute() {
         let last = LastMinute::default();
         let begins = |seconds: u64| {
-            let mark = Mark {
+            let mark = Sample {
                 at: Instant::from_millis(seconds * 1000),
-                ..Mark::default()
+                ..Sample::default()
             };
             last.begin(&mark).at.as_millis() / 1000
         };

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use milena_base::{LogLimit, WhenFull};
 use milena_broker::{
-    OffloadQueue, Broker, Caller, ClientEnd, ConnectionId, Lane, ListenerKind, Outbox, PeerAddress,
+    OffloadQueue, Broker, Caller, ClientConnection, ConnectionId, PeerChannel, ListenerKind, Outbox, PeerAddress,
     PeerResponse, Action, QuorumEvent, RemoteTask, Reply, ReplyTo, RequestKind,
 };
 use milena_connection::{Connection, Incoming, Limits, Login};
@@ -51,15 +51,15 @@ pub struct Senders {
     /// `true` signals a new deadline, and `false` stops the thread.
     pub waiters: Sender<bool>,
     /// Notifies `server` that the node is ready or must stop.
-    pub life: UnboundedSender<Life>,
+    pub life: UnboundedSender<NodeEvent>,
 }
 
 impl Senders {
     /// The channel for a lane's calls.
-    pub fn calls_in(&self, lane: Lane) -> &Calls {
+    pub fn calls_in(&self, lane: PeerChannel) -> &Calls {
         match lane {
-            Lane::Fetch(fetcher) => self.mailboxes.followers.calls(fetcher),
-            Lane::CatchUp(fetcher) => self.mailboxes.catch_up.calls(fetcher),
+            PeerChannel::Fetch(fetcher) => self.mailboxes.followers.calls(fetcher),
+            PeerChannel::CatchUp(fetcher) => self.mailboxes.catch_up.calls(fetcher),
             _ => &self.calls,
         }
     }
@@ -67,11 +67,11 @@ impl Senders {
 
 /// Lifecycle events for `server`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Life {
+pub enum NodeEvent {
     /// The controller has unfenced this broker: clients are served.
     Ready,
     /// The controller has moved this broker's leaderships: it may stop.
-    Left,
+    ShutdownApproved,
     /// A storage or quorum invariant is broken, so the process must exit.
     Halt,
 }
@@ -169,7 +169,7 @@ impl Edge {
         view.counts.certificates.set(self.certificates.shown());
     }
 
-    pub fn close(&self, end: &ClientEnd) {
+    pub fn close(&self, end: &ClientConnection) {
         let id = end.connection;
         self.connections.close(id);
         self.broker.hung_up(id);
@@ -177,7 +177,7 @@ impl Edge {
             self.post(leave);
         }
         if self.broker.view.listener_kind(end.listener) == ListenerKind::Controller {
-            self.post(QuorumEvent::HungUp(id).into());
+            self.post(QuorumEvent::Disconnected(id).into());
         }
     }
 
@@ -284,7 +284,7 @@ impl Edge {
                 let queue_id = OffloadQueue::Directory(work.dir().unwrap_or_default());
                 self.offload(queue_id, Work::Deferred(work));
             }
-            Action::Large(response) => self.offload(OffloadQueue::Large, Work::Large(response)),
+            Action::LargeReply(response) => self.offload(OffloadQueue::Large, Work::Large(response)),
             Action::Call(call) => send(senders.calls_in(call.lane).send(Some(*call))),
             Action::Remote(task) => self.run_remote(task),
             Action::WaiterDeadline => send(senders.waiters.send(true)),
@@ -293,12 +293,12 @@ impl Edge {
                 // The first client must see the stores from the dynamic configs, not those from the properties file.
                 self.refresh_certificates();
                 self.served.send_replace(true);
-                send(senders.life.send(Life::Ready));
+                send(senders.life.send(NodeEvent::Ready));
             }
-            Action::Left => send(senders.life.send(Life::Left)),
+            Action::ShutdownApproved => send(senders.life.send(NodeEvent::ShutdownApproved)),
             Action::Halt(reason) => {
                 tracing::error!("the node stops: {reason}");
-                send(senders.life.send(Life::Halt));
+                send(senders.life.send(NodeEvent::Halt));
             }
         }
     }
@@ -387,19 +387,19 @@ impl PeerContext for Edge {
         self.broker.view.resolve_peer(peer)
     }
 
-    fn client_id(&self, lane: Lane) -> String {
+    fn client_id(&self, lane: PeerChannel) -> String {
         lane.client_id(self.broker.view.node())
     }
 
-    fn socket_options(&self, lane: Lane) -> SocketOptions {
+    fn socket_options(&self, lane: PeerChannel) -> SocketOptions {
         SocketOptions::to_peer(self.broker.view.layers().current(), lane)
     }
 
-    fn tls(&self, lane: Lane) -> Option<Arc<ClientTls>> {
+    fn tls(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
         self.certificates.to_peer(lane)
     }
 
-    fn login(&self, host: &str, lane: Lane) -> Option<Box<dyn Login>> {
+    fn login(&self, host: &str, lane: PeerChannel) -> Option<Box<dyn Login>> {
         self.broker.view.login_to(host, lane, self.clock.now())
     }
 
@@ -407,8 +407,8 @@ impl PeerContext for Edge {
         self.clock
     }
 
-    fn count(&self, lane: Lane, event: LinkEvent) {
-        if lane != Lane::Quorum {
+    fn count(&self, lane: PeerChannel, event: LinkEvent) {
+        if lane != PeerChannel::Quorum {
             return;
         }
         let counts = self.broker.view.counts.quorum_channel();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use milena_broker::{OffloadQueue, Caller, Deferred, Large};
+use milena_broker::{OffloadQueue, Caller, Deferred, LargeReply};
 use milena_connection::Incoming;
 
 /// An idle thread exits after this time.
@@ -14,7 +14,7 @@ const LINGER: Duration = Duration::from_secs(5);
 pub enum Work {
     Request(Box<(Caller, Incoming)>),
     Deferred(Box<dyn Deferred>),
-    Large(Box<Large>),
+    Large(Box<LargeReply>),
 }
 
 #[derive(Default)]

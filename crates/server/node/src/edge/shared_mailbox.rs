@@ -18,14 +18,14 @@ const STEPS_MAX: usize = 100;
 /// A mailbox and its event queue. A thread rechecks the queue after releasing the mailbox, because another may have
 /// added an event meanwhile.
 pub struct SharedMailbox<M: Mailbox> {
-    owned: Mutex<Owned<M>>,
+    owned: Mutex<Locked<M>>,
     /// Events in arrival order. A transaction's marker must not overtake the offsets committed in it.
     events: Mutex<VecDeque<M::Event>>,
     /// Wakes the dedicated thread, which then checks the queue and the deadline.
     thread: Sender<()>,
 }
 
-struct Owned<M> {
+struct Locked<M> {
     mailbox: M,
     /// The latest time at which the dedicated thread wakes.
     sleeps_until: Instant,
@@ -33,7 +33,7 @@ struct Owned<M> {
 
 impl<M: Mailbox> SharedMailbox<M> {
     pub fn new(mailbox: M, thread: Sender<()>) -> SharedMailbox<M> {
-        let owned = Owned {
+        let owned = Locked {
             mailbox,
             sleeps_until: Instant::NEVER,
         };
@@ -79,7 +79,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         }
     }
 
-    fn step_here(&self, owned: &mut Owned<M>, event: M::Event, clock: &Clock, out: &mut Outbox) {
+    fn step_here(&self, owned: &mut Locked<M>, event: M::Event, clock: &Clock, out: &mut Outbox) {
         if owned.mailbox.is_finished() {
             return;
         }
@@ -125,7 +125,7 @@ impl<M: Mailbox> SharedMailbox<M> {
         owned.mailbox.is_finished()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Owned<M>> {
+    fn lock(&self) -> MutexGuard<'_, Locked<M>> {
         self.owned.lock().expect("a step broke an invariant")
     }
 
@@ -144,9 +144,9 @@ mod tests {
 
     /// Records its events. Odd numbers are quick, and each number becomes the deadline.
     #[derive(Default)]
-    struct Notes(Vec<u64>);
+    struct Recorder(Vec<u64>);
 
-    impl Mailbox for Notes {
+    impl Mailbox for Recorder {
         type Event = u64;
 
         fn step(&mut self, event: u64, _now: Now, _out: &mut Outbox) {
@@ -167,9 +167,9 @@ mod tests {
         }
     }
 
-    fn shared() -> (SharedMailbox<Notes>, Receiver<()>, Clock, Outbox) {
+    fn shared() -> (SharedMailbox<Recorder>, Receiver<()>, Clock, Outbox) {
         let (thread, woken) = channel();
-        let shared = SharedMailbox::new(Notes::default(), thread);
+        let shared = SharedMailbox::new(Recorder::default(), thread);
         (shared, woken, Clock::start(), Outbox::default())
     }
 
@@ -191,11 +191,11 @@ mod tests {
 
     #[test]
     fn events_of_two_threads_are_each_stepped_once_and_in_order() {
-        const EACH: u64 = 20_000;
+        const EVENTS_PER_THREAD: u64 = 20_000;
         let (shared, woken, clock, _) = shared();
         let bring = |first: u64| {
             let mut out = Outbox::default();
-            for n in 0..EACH {
+            for n in 0..EVENTS_PER_THREAD {
                 shared.step_or_send(first + 4 * n, &clock, &mut out, |_| ());
             }
         };
@@ -216,7 +216,7 @@ mod tests {
             assert!(of_one.is_sorted(), "each one's events stay in order");
         }
         stepped.sort_unstable();
-        assert!((0..2 * EACH).map(|n| 2 * n + 101).eq(stepped));
+        assert!((0..2 * EVENTS_PER_THREAD).map(|n| 2 * n + 101).eq(stepped));
     }
 
     #[test]

@@ -6,24 +6,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use milena_broker::{Machine, SurveyEvent, metrics};
+use milena_broker::{SystemStats, SurveyEvent, metrics};
 use milena_config::{NodeConfig, Value};
-use milena_metrics::{BeanQuery, Beans, Choice, Chosen, Sink, Text, Unnamed};
+use milena_metrics::{BeanQuery, Beans, FamilyFilter, FilteredSink, Sink, Text, AnonymousSink};
 use milena_web::{Address, ResponseFuture, Body, Login, Options, Request, Response, Server};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::edge::Edge;
-use crate::edge::last_minute::{Mark, idle};
+use crate::edge::last_minute::{Sample, idle};
 use crate::os::{platform, thread};
 use crate::threads::NETWORK_THREADS;
 
 /// How long a scrape waits while another page is being rendered.
 const RENDER_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long the first scrape waits for the group survey.
-const SURVEY_MAX: Duration = Duration::from_secs(1);
-const SURVEY_PAUSE: Duration = Duration::from_millis(5);
+const LAG_SAMPLE_WAIT_MAX: Duration = Duration::from_secs(1);
+const LAG_SAMPLE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Starts the listener, if one is configured. A failure does not stop the node.
@@ -78,7 +78,7 @@ fn start_at(listener: &str, config: &NodeConfig, edge: &Arc<Edge>) -> Result<Ser
             "metrics that name topics, groups or users are omitted until metrics.password is set"
         );
     }
-    let site = Arc::new(Site {
+    let site = Arc::new(MetricsHandler {
         hides_names,
         edge: edge.clone(),
         login: password.map(|password| Login::new(None, password)),
@@ -97,7 +97,7 @@ fn hosts(address: &Address, edge: &Edge) -> Vec<String> {
         .collect()
 }
 
-struct Site {
+struct MetricsHandler {
     edge: Arc<Edge>,
     login: Option<Login>,
     /// `metrics.hide.names` is set, and there is no password.
@@ -106,7 +106,7 @@ struct Site {
     render_permit: Arc<Semaphore>,
 }
 
-impl Site {
+impl MetricsHandler {
     async fn handle(self: Arc<Self>, request: Request) -> Response {
         if !matches!(request.method(), "GET" | "HEAD") {
             return Response::text(405, "These pages are read-only.").with("allow", "GET, HEAD");
@@ -153,7 +153,7 @@ impl Site {
             thread::yield_cores();
             let show = |sink: &mut dyn Sink| {
                 if hides_names {
-                    show_metrics(&edge, only, &mut Unnamed(sink));
+                    show_metrics(&edge, only, &mut AnonymousSink(sink));
                 } else {
                     show_metrics(&edge, only, sink);
                 }
@@ -175,14 +175,14 @@ impl Site {
 pub fn show_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
     edge.broker.view.counts.machine.set(machine(edge));
     let layers = edge.broker.view.layers();
-    let choice = Choice {
+    let choice = FamilyFilter {
         only,
         except: layers.current().list("metrics.exclude").to_vec(),
     };
     if metrics::wants_survey(|name| choice.takes(name)) {
         survey_groups(edge);
     }
-    let mut chosen = Chosen {
+    let mut chosen = FilteredSink {
         choice: &choice,
         to: sink,
     };
@@ -192,17 +192,17 @@ pub fn show_metrics(edge: &Edge, only: Vec<String>, sink: &mut dyn Sink) {
 
 /// Starts group surveys for the next few minutes. Only the first caller waits for the result, and only briefly.
 fn survey_groups(edge: &Edge) {
-    let end = edge.clock.now().mono + SURVEY_MAX;
+    let end = edge.clock.now().mono + LAG_SAMPLE_WAIT_MAX;
     edge.post(SurveyEvent::MetricsRequested.into());
     while edge.broker.surveyed.newest().is_none() && edge.clock.now().mono < end {
-        std::thread::sleep(SURVEY_PAUSE);
+        std::thread::sleep(LAG_SAMPLE_POLL_INTERVAL);
     }
 }
 
-fn machine(edge: &Edge) -> Machine {
+fn machine(edge: &Edge) -> SystemStats {
     let (view, now) = (&edge.broker.view, edge.clock.now());
     let computed = platform::threads_cpu_time(NETWORK_THREADS);
-    let until = Mark {
+    let until = Sample {
         at: now.mono,
         computed: computed.unwrap_or_default(),
         executed: view.counts.requests.busy(),
@@ -210,13 +210,13 @@ fn machine(edge: &Edge) -> Machine {
     };
     let from = edge.last_minute.begin(&until);
     let time = until.at.since(from.at);
-    let idle = |busy: fn(&Mark) -> Duration| {
+    let idle = |busy: fn(&Sample) -> Duration| {
         let busy = busy(&until).saturating_sub(busy(&from));
         idle(busy, time, view.requests_at_once())
     };
     let mut started = now.wall;
     started.0 -= now.mono.as_millis() as i64;
-    Machine {
+    SystemStats {
         network_idle: computed.map(|_| idle(|mark| mark.computed)),
         handlers_idle: idle(|mark| mark.executed),
         listeners_before: (time, from.listeners),

@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use milena_broker::Lane;
+use milena_broker::PeerChannel;
 use milena_config::NodeConfig;
 use rustix::net::sockopt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// How long a rejected client may take to close its end.
-const CLOSE_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Socket options, applied only if they differ from Kafka's defaults. The system's own defaults are better: its buffers
 /// grow on demand, which a fixed 100 KiB would prevent, and its backlog is longer.
@@ -38,9 +38,9 @@ impl SocketOptions {
     }
 
     /// The options of an outgoing connection. Fetchers use `replica.socket.receive.buffer.bytes`.
-    pub fn to_peer(config: &NodeConfig, lane: Lane) -> SocketOptions {
+    pub fn to_peer(config: &NodeConfig, lane: PeerChannel) -> SocketOptions {
         let key = "replica.socket.receive.buffer.bytes";
-        let is_set = matches!(lane, Lane::Fetch(_) | Lane::CatchUp(_)) && !config.has_default(key);
+        let is_set = matches!(lane, PeerChannel::Fetch(_) | PeerChannel::CatchUp(_)) && !config.has_default(key);
         let bytes = is_set.then(|| usize::try_from(config.int(key)).ok());
         SocketOptions {
             receive_bytes: bytes.flatten(),
@@ -70,7 +70,7 @@ impl SocketOptions {
 }
 
 /// Closes a connection without losing the last response. Closing a socket with unread bytes resets the connection and
-/// discards responses in transit. This therefore reads until the client closes its end, for at most [`CLOSE_MAX`].
+/// discards responses in transit. This therefore reads until the client closes its end, for at most [`CLOSE_TIMEOUT`].
 pub async fn close_gracefully(mut stream: TcpStream) {
     let closing = async {
         stream.shutdown().await?;
@@ -78,5 +78,5 @@ pub async fn close_gracefully(mut stream: TcpStream) {
         while stream.read(&mut unread).await? > 0 {}
         Ok::<_, io::Error>(())
     };
-    let _ = timeout(CLOSE_MAX, closing).await;
+    let _ = timeout(CLOSE_TIMEOUT, closing).await;
 }

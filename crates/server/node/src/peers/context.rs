@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use milena_broker::{Lane, PeerAddress, PeerResponse, PeerCall};
+use milena_broker::{PeerChannel, PeerAddress, PeerResponse, PeerCall};
 use milena_connection::Login;
 use milena_tls::ClientTls;
 use tokio::sync::mpsc::UnboundedSender;
@@ -17,20 +17,20 @@ pub trait PeerContext: Send + Sync + 'static {
     /// Host and port of a peer.
     fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)>;
 
-    fn client_id(&self, lane: Lane) -> String;
+    fn client_id(&self, lane: PeerChannel) -> String;
 
-    fn socket_options(&self, lane: Lane) -> SocketOptions;
+    fn socket_options(&self, lane: PeerChannel) -> SocketOptions;
 
     /// The TLS configuration for this lane, or `None` without TLS.
-    fn tls(&self, lane: Lane) -> Option<Arc<ClientTls>>;
+    fn tls(&self, lane: PeerChannel) -> Option<Arc<ClientTls>>;
 
     /// The SASL login for that host, or `None` if none is needed.
-    fn login(&self, host: &str, lane: Lane) -> Option<Box<dyn Login>>;
+    fn login(&self, host: &str, lane: PeerChannel) -> Option<Box<dyn Login>>;
 
     fn clock(&self) -> Clock;
 
     /// Records a connection event in this lane's metrics.
-    fn count(&self, _lane: Lane, _event: LinkEvent) {}
+    fn count(&self, _lane: PeerChannel, _event: LinkEvent) {}
 }
 
 /// The connection events that metrics count.
@@ -45,7 +45,7 @@ pub enum LinkEvent {
 }
 
 /// Host, port and lane of a connection.
-pub type Target = (String, u16, Lane);
+pub type Target = (String, u16, PeerChannel);
 
 /// The channel for calls to other nodes. Sending `None` closes all connections.
 pub type Calls = UnboundedSender<Option<PeerCall>>;

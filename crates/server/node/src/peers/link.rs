@@ -32,7 +32,7 @@ pub async fn serve(
     mut calls: UnboundedReceiver<PeerCall>,
 ) {
     let options = target.2.link_options(context.client_id(target.2));
-    let task = Task {
+    let task = LinkTask {
         clock: context.clock(),
         link: Link::new(options, None),
         socket: Socket::None,
@@ -50,7 +50,7 @@ pub async fn serve(
     }
 }
 
-struct Task {
+struct LinkTask {
     context: Arc<dyn PeerContext>,
     clock: Clock,
     target: Target,
@@ -64,7 +64,7 @@ struct Task {
     is_open: bool,
 }
 
-impl Task {
+impl LinkTask {
     async fn run(mut self, calls: &mut UnboundedReceiver<PeerCall>) {
         self.serve(calls).await;
         self.disconnect();
@@ -110,7 +110,7 @@ impl Task {
                     }
                     self.context.on_response(by.into_response(result));
                 }
-                Action::Close(Closed::Unused) => return false,
+                Action::Close(Closed::Idle) => return false,
                 Action::Close(reason) => {
                     self.disconnect();
                     self.log_end(&reason);
@@ -196,11 +196,11 @@ async fn login_result(
     }
 }
 
-type Opened = (TcpStream, Option<Box<Tls>>);
+type Connected = (TcpStream, Option<Box<Tls>>);
 
 enum Socket {
     None,
-    Opening(Pin<Box<dyn Future<Output = io::Result<Opened>> + Send>>),
+    Opening(Pin<Box<dyn Future<Output = io::Result<Connected>> + Send>>),
     Open(Open),
 }
 

@@ -71,7 +71,7 @@ mod tests {
     use std::thread::JoinHandle;
     use std::time::Duration;
 
-    use milena_broker::{Requester, Lane, PeerAddress, PeerResponse};
+    use milena_broker::{Requester, PeerChannel, PeerAddress, PeerResponse};
     use milena_connection::{Frame, Login};
     use milena_protocol::api_versions_response::ApiVersion;
     use milena_protocol::{
@@ -83,7 +83,7 @@ mod tests {
     use crate::os::clock::Clock;
     use crate::os::socket::SocketOptions;
 
-    const BOUND: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     struct TestContext {
         clock: Clock,
@@ -97,24 +97,24 @@ mod tests {
 
         fn resolve(&self, peer: &PeerAddress) -> Option<(String, u16)> {
             match peer {
-                PeerAddress::At { host, port } => Some((host.clone(), *port)),
+                PeerAddress::Endpoint { host, port } => Some((host.clone(), *port)),
                 PeerAddress::Broker(_) => None,
             }
         }
 
-        fn client_id(&self, _lane: Lane) -> String {
+        fn client_id(&self, _lane: PeerChannel) -> String {
             "raft-client-7".into()
         }
 
-        fn socket_options(&self, _lane: Lane) -> SocketOptions {
+        fn socket_options(&self, _lane: PeerChannel) -> SocketOptions {
             SocketOptions::default()
         }
 
-        fn tls(&self, _lane: Lane) -> Option<Arc<ClientTls>> {
+        fn tls(&self, _lane: PeerChannel) -> Option<Arc<ClientTls>> {
             None
         }
 
-        fn login(&self, _host: &str, _lane: Lane) -> Option<Box<dyn Login>> {
+        fn login(&self, _host: &str, _lane: PeerChannel) -> Option<Box<dyn Login>> {
             None
         }
 
@@ -152,13 +152,13 @@ mod tests {
 
         fn vote(&self, to: PeerAddress, tag: u64, within: Duration) {
             let deadline = self.clock.now().mono + within;
-            let (lane, request) = (Lane::Quorum, VoteRequest::default());
+            let (lane, request) = (PeerChannel::Quorum, VoteRequest::default());
             let call = PeerCall::new(to, lane, request, deadline, Requester::QUORUM, tag);
             self.calls.send(Some(call)).unwrap();
         }
 
         fn next_response(&self) -> (u64, Result<VoteResponse, CallError>) {
-            let response = self.responses.recv_timeout(BOUND).unwrap();
+            let response = self.responses.recv_timeout(TIMEOUT).unwrap();
             (response.tag, response.decode::<VoteRequest>())
         }
     }
@@ -174,7 +174,7 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = listener.local_addr().unwrap().port();
         let host = "127.0.0.1".to_owned();
-        (listener, PeerAddress::At { host, port })
+        (listener, PeerAddress::Endpoint { host, port })
     }
 
     /// Reads a request's API, version and correlation id. Returns `None` if the connection closed.
@@ -221,7 +221,7 @@ mod tests {
         let channel = Channel::start();
         let (listener, to) = listen();
         for tag in [11, 12] {
-            channel.vote(to.clone(), tag, BOUND);
+            channel.vote(to.clone(), tag, TIMEOUT);
         }
         let mut stream = shake_hands(&listener);
         // Both are in flight before the first response.
@@ -243,15 +243,15 @@ mod tests {
     #[test]
     fn a_call_that_cannot_be_sent_returns_the_reason() {
         let channel = Channel::start();
-        channel.vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, BOUND);
+        channel.vote(PeerAddress::Broker(milena_base::BrokerId(9)), 1, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::Unknown)));
         let (listener, to) = listen();
-        let deadline = channel.clock.now().mono + BOUND;
+        let deadline = channel.clock.now().mono + TIMEOUT;
         let request = DescribeQuorumRequest::default();
-        let call = PeerCall::new(to, Lane::Quorum, request, deadline, Requester::QUORUM, 2);
+        let call = PeerCall::new(to, PeerChannel::Quorum, request, deadline, Requester::QUORUM, 2);
         channel.calls.send(Some(call)).unwrap();
         drop(shake_hands(&listener));
-        let response = channel.responses.recv_timeout(BOUND).unwrap();
+        let response = channel.responses.recv_timeout(TIMEOUT).unwrap();
         let response: Result<DescribeQuorumResponse, _> = response.decode::<DescribeQuorumRequest>();
         assert_eq!(response, Err(CallError::UnsupportedVersion));
     }
@@ -260,24 +260,24 @@ mod tests {
     fn a_closed_port_is_refused_and_an_open_one_reached_again() {
         let channel = Channel::start();
         let (listener, to) = listen();
-        let PeerAddress::At { port, .. } = to else {
+        let PeerAddress::Endpoint { port, .. } = to else {
             panic!("an address");
         };
         drop(listener);
-        channel.vote(to.clone(), 1, BOUND);
+        channel.vote(to.clone(), 1, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::Refused)));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        channel.vote(to.clone(), 2, BOUND);
+        channel.vote(to.clone(), 2, TIMEOUT);
         let mut stream = shake_hands(&listener);
         let header = self::request(&mut stream).unwrap();
         send(&mut stream, header, &VoteResponse::default());
         assert!(channel.next_response().1.is_ok());
         // When the peer closes the connection, the in-flight call fails and the next one reconnects.
-        channel.vote(to.clone(), 3, BOUND);
+        channel.vote(to.clone(), 3, TIMEOUT);
         assert!(self::request(&mut stream).is_some());
         drop(stream);
         assert_eq!(channel.next_response(), (3, Err(CallError::Unreachable)));
-        channel.vote(to, 4, BOUND);
+        channel.vote(to, 4, TIMEOUT);
         let mut stream = shake_hands(&listener);
         assert!(self::request(&mut stream).is_some());
     }
@@ -288,7 +288,7 @@ mod tests {
         let (listener, to) = listen();
         channel.vote(to.clone(), 1, Duration::from_millis(300));
         let mut stream = shake_hands(&listener);
-        channel.vote(to, 2, BOUND);
+        channel.vote(to, 2, TIMEOUT);
         assert_eq!(channel.next_response(), (1, Err(CallError::TimedOut)));
         assert_eq!(channel.next_response(), (2, Err(CallError::Unreachable)));
         while request(&mut stream).is_some() {}

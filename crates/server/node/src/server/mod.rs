@@ -14,7 +14,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use milena_auth::LocalBroker;
-use milena_broker::start::{Bound, Parts, start};
+use milena_broker::start::{HostInfo, Parts, start};
 use milena_broker::{LifecycleEvent, ListenerKind, Loggers, Outbox, PeerCall};
 use milena_config::{NodeConfig, Properties};
 use milena_connection::Limits;
@@ -25,7 +25,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::{info, warn};
 
 use crate::clients::{excess, listener};
-use crate::edge::{Edge, Life, Process, Senders};
+use crate::edge::{Edge, NodeEvent, Process, Senders};
 use crate::observe::{metrics, otlp};
 use crate::os::clock::Clock;
 use crate::os::limits::OpenFiles;
@@ -43,7 +43,7 @@ use crate::zookeeper;
 pub use local_view::LocalView;
 
 /// The controller may take this long to move the leaderships of a stopping broker.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a node failed to start or stopped abnormally.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ pub fn run_with(
     let remote = remote_storage::open(&config, clock)?;
     let listeners = bind(&config, membership.as_ref())?;
     let no_randomness = |error| ServerError(format!("cannot generate random bytes: {error}"));
-    let bound = Bound {
+    let bound = HostInfo {
         ports: listeners.iter().map(port).collect(),
         host: crate::os::host::advertised(&config),
         cores: limits::cores(),
@@ -176,7 +176,7 @@ fn bind(
 
 struct Node {
     edge: Arc<Edge>,
-    life: UnboundedReceiver<Life>,
+    life: UnboundedReceiver<NodeEvent>,
     mailboxes: RunningMailboxes,
     waiters: JoinHandle<()>,
     last_mailboxes: RunningMailboxes,
@@ -301,13 +301,13 @@ impl Node {
                     return Ok(self.leave().await);
                 }
                 life = self.life.recv() => match life {
-                    Some(Life::Ready) => {
+                    Some(NodeEvent::Ready) => {
                         if let Some(ready) = ready.take() {
                             ready(&self.ready());
                         }
                     }
-                    Some(Life::Left) => return Ok(false),
-                    Some(Life::Halt) | None => return Ok(true),
+                    Some(NodeEvent::ShutdownApproved) => return Ok(false),
+                    Some(NodeEvent::Halt) | None => return Ok(true),
                 }
             }
         }
@@ -346,12 +346,12 @@ impl Node {
             "the controller to move this broker's partition leaderships to other brokers",
         );
         self.edge.post(LifecycleEvent::Stop.into());
-        let left = tokio::time::timeout(LEAVE_TIMEOUT, async {
+        let left = tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, async {
             loop {
                 match self.life.recv().await {
-                    Some(Life::Left) => return false,
-                    Some(Life::Halt) | None => return true,
-                    Some(Life::Ready) => {}
+                    Some(NodeEvent::ShutdownApproved) => return false,
+                    Some(NodeEvent::Halt) | None => return true,
+                    Some(NodeEvent::Ready) => {}
                 }
             }
         });

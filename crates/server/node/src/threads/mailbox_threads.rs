@@ -156,7 +156,7 @@ macro_rules! stage {
 }
 
 macro_rules! add {
-    (Alone, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+    (Dedicated, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
         $to.mailbox($name, $mailbox)
     };
     (Last, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
@@ -171,7 +171,7 @@ macro_rules! add {
     (BackgroundFetcher, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
         $to.fetcher($name, $mailbox, true)
     };
-    (AloneShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
+    (DedicatedShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {
         shards($name, $mailbox, |name, _, shard| $to.mailbox(name, shard))
     };
     (SharedShards, $to:ident, $name:expr, $mailbox:expr, $field:ident) => {

@@ -13,7 +13,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use milena_base::Instant;
-use milena_broker::{Mailbox, Outbox, PaceWatch, Action, Workers};
+use milena_broker::{Mailbox, Outbox, IoWatchdog, Action, Workers};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -26,10 +26,10 @@ use crate::threads::network_threads::NetworkThreads;
 /// The name of the network threads.
 pub const NETWORK_THREADS: &str = "network";
 /// A request takes microseconds, so one that is still executing at the next check is blocking its thread.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// After this many idle checks, the `watch` thread sleeps until a request starts, or for [`REST_MAX`].
-const LOOKS_IDLE_MAX: u32 = 5;
-const REST_MAX: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// After this many idle checks, the `watch` thread sleeps until a request starts, or for [`IDLE_SLEEP_MAX`].
+const IDLE_CHECKS_MAX: u32 = 5;
+const IDLE_SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// Runs a mailbox on a thread until its senders are gone, or it is finished.
 pub fn mailbox<M>(
@@ -176,12 +176,12 @@ impl Workers for LogThreads {
 /// Monitors the network threads and the log directories, checking frequently while requests are executing.
 pub fn watch(edge: Arc<Edge>, network: Arc<NetworkThreads>, runtime: Handle) -> JoinHandle<()> {
     spawn("watch", move || {
-        let mut paces = PaceWatch::new(edge.broker.partitions.clone());
+        let mut paces = IoWatchdog::new(edge.broker.partitions.clone());
         let mut out = Outbox::default();
         let mut idle_looks = 0;
         loop {
-            let rests = idle_looks >= LOOKS_IDLE_MAX;
-            if !network.pause(if rests { REST_MAX } else { LOOK_EVERY }, rests) {
+            let rests = idle_looks >= IDLE_CHECKS_MAX;
+            if !network.pause(if rests { IDLE_SLEEP_MAX } else { CHECK_INTERVAL }, rests) {
                 return;
             }
             // Mark slow directories first, so that the requests that are unblocked next avoid them.

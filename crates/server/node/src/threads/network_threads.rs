@@ -25,7 +25,7 @@ const STACK_BYTES: usize = 1024 * 1024;
 const SPARE_THREADS_MIN: usize = 8;
 /// Tasks are respawned when a thread is blocked for this many checks, which is half a second. That polls every
 /// connection, so merely slow requests should not trigger it.
-const RESPAWN_AFTER_LOOKS: u32 = 25;
+const RESPAWN_AFTER_CHECKS: u32 = 25;
 
 thread_local! {
     /// Empty on threads of other runtimes.
@@ -225,7 +225,7 @@ impl Activity {
     }
 }
 
-struct Watched {
+struct WatchedThread {
     activity: Weak<Activity>,
     last_count: u64,
     /// The number of consecutive checks that found the thread in the same execution.
@@ -233,7 +233,7 @@ struct Watched {
 }
 
 struct State {
-    threads: Vec<Watched>,
+    threads: Vec<WatchedThread>,
     /// The configured number of permits.
     limit: usize,
     /// All permits, including those that were added for blocked threads.
@@ -261,7 +261,7 @@ pub struct NetworkThreads {
 
 /// The state of the network threads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Look {
+pub struct ThreadStatus {
     /// Whether a request is executing or was executed since the last check.
     pub is_busy: bool,
     /// The number of threads that are in the same execution as at the last check.
@@ -278,7 +278,7 @@ impl NetworkThreads {
             count: AtomicU64::new(0),
             threads: self.clone(),
         });
-        self.state().threads.push(Watched {
+        self.state().threads.push(WatchedThread {
             activity: Arc::downgrade(&activity),
             last_count: 0,
             blocked_looks: 0,
@@ -293,8 +293,8 @@ impl NetworkThreads {
     }
 
     /// Finds the blocked threads, and lets other threads do their work. Call this from outside of the runtime.
-    pub fn look(&self, runtime: &Handle) -> Look {
-        let (mut look, mut respawns) = (Look::default(), false);
+    pub fn look(&self, runtime: &Handle) -> ThreadStatus {
+        let (mut look, mut respawns) = (ThreadStatus::default(), false);
         let mut state = self.state();
         state.threads.retain_mut(|watched| {
             let Some(activity) = watched.activity.upgrade() else {
@@ -307,7 +307,7 @@ impl NetworkThreads {
             if is_busy && !has_moved {
                 look.blocked += 1;
                 watched.blocked_looks = watched.blocked_looks.saturating_add(1);
-                respawns |= watched.blocked_looks == RESPAWN_AFTER_LOOKS;
+                respawns |= watched.blocked_looks == RESPAWN_AFTER_CHECKS;
             } else {
                 watched.blocked_looks = 0;
             }
@@ -363,14 +363,14 @@ mod tests {
     use super::*;
 
     const WATCHDOG: Duration = Duration::from_secs(20);
-    const AT_ONCE: usize = 2;
+    const CONCURRENCY: usize = 2;
 
     fn network() -> Network {
-        Network::start("test", AT_ONCE).expect("a runtime")
+        Network::start("test", CONCURRENCY).expect("a runtime")
     }
 
     /// Acts as the thread `watch` until `holds` is true.
-    fn watch_until(network: &Network, what: &str, mut holds: impl FnMut(Look) -> bool) {
+    fn watch_until(network: &Network, what: &str, mut holds: impl FnMut(ThreadStatus) -> bool) {
         let deadline = Instant::now() + WATCHDOG;
         while !holds(network.threads.look(network.runtime.handle())) {
             assert!(Instant::now() < deadline, "timed out: {what}");
@@ -414,7 +414,7 @@ mod tests {
             is_received(&network, "a timer fires and a request runs", &is_done);
             drop(holds);
             watch_until(&network, "the added permits are gone", |look| {
-                !look.is_busy && permits(&network) == AT_ONCE
+                !look.is_busy && permits(&network) == CONCURRENCY
             });
         }
     }
@@ -422,7 +422,7 @@ mod tests {
     #[test]
     fn the_number_of_permits_follows_the_limit() {
         let network = network();
-        for limit in [2 * AT_ONCE, 1, AT_ONCE] {
+        for limit in [2 * CONCURRENCY, 1, CONCURRENCY] {
             network.threads.set_limit(limit);
             network.threads.look(network.runtime.handle());
             assert_eq!(permits(&network), limit);
@@ -452,7 +452,7 @@ mod tests {
         let network = network();
         let (begun, has_begun) = channel();
         let mut holds = Vec::new();
-        for _ in 0..2 * AT_ONCE + 1 {
+        for _ in 0..2 * CONCURRENCY + 1 {
             let (begun, (hold, released)) = (begun.clone(), channel::<()>());
             holds.push(hold);
             network.spawn(execute(move || {
@@ -466,19 +466,19 @@ mod tests {
         network.threads.look(network.runtime.handle());
         assert_eq!(
             network.threads.look(network.runtime.handle()),
-            Look::default()
+            ThreadStatus::default()
         );
         drop(holds);
         watch_until(&network, "all workers are free", |look| {
             let on_workers = network.threads.on_workers.load(Ordering::Acquire);
-            !look.is_busy && on_workers == 0 && permits(&network) == AT_ONCE
+            !look.is_busy && on_workers == 0 && permits(&network) == CONCURRENCY
         });
     }
 
     #[test]
     fn a_panic_returns_the_permit() {
         let network = network();
-        for _ in 0..2 * AT_ONCE {
+        for _ in 0..2 * CONCURRENCY {
             let (alive, is_alive) = channel::<()>();
             network.spawn(execute(move || {
                 let _alive = alive;

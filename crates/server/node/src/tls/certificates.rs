@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-use milena_broker::{Lane, ShownCertificate};
+use milena_broker::{PeerChannel, ListenerCertificate};
 use milena_config::{NodeConfig, Properties, SecurityProtocol};
 use milena_tls::{Certificate, ClientTls, Error, Keys, ServerTls, Stores};
 use tokio_rustls::rustls::pki_types::UnixTime;
@@ -19,7 +19,7 @@ const QUIET_POLLS: u64 = 5;
 const RETRY_POLLS: u64 = 10;
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 /// A warning is logged this many days before a certificate expires.
-const WARNINGS: [i64; 4] = [0, 1, 7, 30];
+const WARNING_DAYS: [i64; 4] = [0, 1, 7, 30];
 
 /// Warns if a listener requests client certificates and trusts every public CA.
 fn warn_of_public_trust(config: &NodeConfig, references: &References, name: &str) {
@@ -81,7 +81,7 @@ impl TlsConfig for ClientTls {
 }
 
 /// The current TLS configuration of one listener.
-struct Current<T> {
+struct ReloadableTls<T> {
     /// In upper case.
     listener: String,
     references: Arc<References>,
@@ -95,7 +95,7 @@ struct State {
     stores: Stores,
     /// A newer snapshot that could not be applied completely, and the number of polls that have seen it.
     failed: Option<(Snapshot, u64)>,
-    /// The [`WARNINGS`] that were logged, each with the subject and expiry time of its certificate.
+    /// The [`WARNING_DAYS`] that were logged, each with the subject and expiry time of its certificate.
     warned: BTreeSet<(i64, String, i64)>,
 }
 
@@ -186,12 +186,12 @@ impl State {
     }
 }
 
-impl<T: TlsConfig> Current<T> {
+impl<T: TlsConfig> ReloadableTls<T> {
     fn new(
         config: &NodeConfig,
         references: &Arc<References>,
         name: &str,
-    ) -> Result<Current<T>, String> {
+    ) -> Result<ReloadableTls<T>, String> {
         let listener = Listener {
             config,
             references,
@@ -212,7 +212,7 @@ impl<T: TlsConfig> Current<T> {
                 all.escape_debug()
             );
         }
-        Ok(Current {
+        Ok(ReloadableTls {
             listener: name.to_owned(),
             references: references.clone(),
             now: ArcSwap::from_pointee(tls),
@@ -351,7 +351,7 @@ impl<T: TlsConfig> Current<T> {
 
 /// The warning that is due for a certificate that expires in this many seconds.
 fn warning(seconds: i64) -> Option<i64> {
-    WARNINGS
+    WARNING_DAYS
         .into_iter()
         .find(|days| seconds <= days * DAY_SECONDS)
 }
@@ -359,22 +359,22 @@ fn warning(seconds: i64) -> Option<i64> {
 /// All certificates of a node.
 pub struct Certificates {
     /// In the order of `listeners`; `None` for a listener without TLS.
-    listeners: Vec<Option<Current<ServerTls>>>,
+    listeners: Vec<Option<ReloadableTls<ServerTls>>>,
     /// For connections to other nodes; `None` if they do not use TLS.
-    to_brokers: Option<Current<ClientTls>>,
-    to_controllers: Option<Current<ClientTls>>,
+    to_brokers: Option<ReloadableTls<ClientTls>>,
+    to_controllers: Option<ReloadableTls<ClientTls>>,
     /// For `metrics.listener`, if it begins with `https://`.
-    metrics: Option<Current<ServerTls>>,
+    metrics: Option<ReloadableTls<ServerTls>>,
     references: Arc<References>,
 }
 
 /// The keys of `metrics.listener` are those of a listener with this name.
 const METRICS: &str = "METRICS";
 
-fn of_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<Current<ServerTls>> {
+fn of_metrics(config: &NodeConfig, references: &Arc<References>) -> Option<ReloadableTls<ServerTls>> {
     let listener = config.text("metrics.listener")?.trim();
     let has_tls = listener.to_ascii_lowercase().starts_with("https://");
-    let made = has_tls.then(|| Current::new(config, references, METRICS))?;
+    let made = has_tls.then(|| ReloadableTls::new(config, references, METRICS))?;
     // A failure here does not prevent startup.
     made.inspect_err(|reason| warn!("{}", reason.escape_debug())).ok()
 }
@@ -396,12 +396,12 @@ impl Certificates {
                 warn_of_public_trust(config, references, name);
             }
             has_tls(name)
-                .then(|| Current::new(config, references, name))
+                .then(|| ReloadableTls::new(config, references, name))
                 .transpose()
         });
         let to = |name: &str| {
             has_tls(name)
-                .then(|| Current::new(config, references, name))
+                .then(|| ReloadableTls::new(config, references, name))
                 .transpose()
         };
         let controllers = config.controller_listener_names().first();
@@ -447,12 +447,12 @@ impl Certificates {
         Some(self.metrics.as_ref()?.now.load_full())
     }
 
-    fn servers(&self) -> impl Iterator<Item = &Current<ServerTls>> {
+    fn servers(&self) -> impl Iterator<Item = &ReloadableTls<ServerTls>> {
         self.listeners.iter().flatten().chain(&self.metrics)
     }
 
     /// For a connection to another node; `None` without TLS.
-    pub fn to_peer(&self, lane: Lane) -> Option<Arc<ClientTls>> {
+    pub fn to_peer(&self, lane: PeerChannel) -> Option<Arc<ClientTls>> {
         let kept = if lane.leads_to_controllers() {
             &self.to_controllers
         } else {
@@ -497,9 +497,9 @@ impl Certificates {
     }
 
     /// The certificates that listeners present, for the expiry metrics.
-    pub fn shown(&self) -> Vec<ShownCertificate> {
-        let shown = |kept: &Current<ServerTls>| {
-            let of_listener = |certificate: &Certificate| ShownCertificate {
+    pub fn shown(&self) -> Vec<ListenerCertificate> {
+        let shown = |kept: &ReloadableTls<ServerTls>| {
+            let of_listener = |certificate: &Certificate| ListenerCertificate {
                 listener: kept.listener.clone(),
                 subject: certificate.subject.clone(),
                 expires_at: certificate.expires_at,
@@ -560,7 +560,7 @@ mod tests {
     fn a_failed_reload_is_retried_periodically_and_on_request() {
         let initial = config("none");
         let references = Arc::new(References::new(Properties::default(), &initial));
-        let current = Current::<Flaky>::new(&initial, &references, "SSL").expect("it builds");
+        let current = ReloadableTls::<Flaky>::new(&initial, &references, "SSL").expect("it builds");
         let poll = |config: &NodeConfig, count| {
             (0..count).for_each(|_| current.reload(config, false, true))
         };

@@ -18,7 +18,7 @@ use crate::os::socket::close_gracefully;
 use crate::tls::Tls;
 
 /// The timeout for the TLS handshake and SASL authentication together.
-pub const LOGIN_MAX: Duration = Duration::from_secs(30);
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection after its handshake.
 pub struct Accepted {
@@ -29,10 +29,10 @@ pub struct Accepted {
 }
 
 /// Why a client is not served.
-pub enum Refused {
+pub enum HandshakeError {
     /// It closed the connection before it sent a byte, as a port scan does.
     Closed,
-    Because(String),
+    Failed(String),
 }
 
 /// Performs the handshake. A rejected client has been notified when this returns. If `has_sasl` is set, the principal
@@ -41,17 +41,17 @@ pub async fn accept(
     stream: TcpStream,
     tls: &ServerTls,
     has_sasl: bool,
-) -> Result<Accepted, Refused> {
-    let within = timeout(LOGIN_MAX, shake_hands(stream, tls, has_sasl)).await;
+) -> Result<Accepted, HandshakeError> {
+    let within = timeout(LOGIN_TIMEOUT, shake_hands(stream, tls, has_sasl)).await;
     let (stream, refused) = match within {
         Ok(Ok(accepted)) => return Ok(accepted),
         Ok(Err((stream, refused))) => (stream, refused),
         Err(_) => {
             let reason = format!(
                 "the peer did not finish the TLS handshake within {} s",
-                LOGIN_MAX.as_secs()
+                LOGIN_TIMEOUT.as_secs()
             );
-            return Err(Refused::Because(reason));
+            return Err(HandshakeError::Failed(reason));
         }
     };
     if let Some(stream) = stream {
@@ -60,7 +60,7 @@ pub async fn accept(
     Err(refused)
 }
 
-type Failed = (Option<TcpStream>, Refused);
+type Failed = (Option<TcpStream>, HandshakeError);
 
 async fn shake_hands(
     stream: TcpStream,
@@ -70,9 +70,9 @@ async fn shake_hands(
     // A client that sends nothing costs no memory for a handshake.
     match stream.peek(&mut [0]).await {
         Ok(1..) => {}
-        _ => return Err((None, Refused::Closed)),
+        _ => return Err((None, HandshakeError::Closed)),
     }
-    let refused = |error: &io::Error| Refused::Because(reason(error));
+    let refused = |error: &io::Error| HandshakeError::Failed(reason(error));
     let mut hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
     let begun = match (&mut hello).await {
         Ok(begun) => begun,
@@ -93,7 +93,7 @@ async fn shake_hands(
         }),
         Err(reason) => {
             tls.close(&stream);
-            Err((Some(stream), Refused::Because(reason)))
+            Err((Some(stream), HandshakeError::Failed(reason)))
         }
     }
 }

@@ -10,13 +10,13 @@ use milena_base::Instant;
 use milena_zk_migration::ZooKeeperStart;
 use milena_zookeeper::{Action, Address, Response, Code, Request, Session, Tree};
 
-use super::guard::{Guard, Socket};
+use super::guard::{Security, Socket};
 use crate::os::clock::Clock;
 
 /// Sockets do not accept a timeout of zero.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 /// How long to poll for data that has already arrived.
-const MOMENT: Duration = Duration::from_millis(1);
+const POLL_TIMEOUT: Duration = Duration::from_millis(1);
 const READ_BYTES: usize = 16 * 1024;
 
 /// The maximum number of pipelined requests. More could fill the connection while no responses are being read.
@@ -27,7 +27,7 @@ pub struct Client {
     session: Session,
     socket: Option<Socket>,
     /// The TLS and SASL settings, or the reason why they are invalid.
-    guard: Result<Guard, String>,
+    guard: Result<Security, String>,
     clock: Clock,
     /// The request timeout.
     pub time_limit: Duration,
@@ -48,7 +48,7 @@ impl Client {
     pub fn new(address: Address, start: &ZooKeeperStart, clock: Clock, seed: u64) -> Client {
         let first = seed as usize % address.servers.len();
         let mut session = Session::new(address, start.session_timeout, first);
-        let guard = Guard::read(start);
+        let guard = Security::read(start);
         if let Ok(guard) = &guard {
             if guard.logs_in() {
                 session.log_in();
@@ -120,7 +120,7 @@ impl Client {
 
     /// Keeps the session alive and processes received data.
     pub fn look(&mut self) {
-        let until = self.now() + MOMENT;
+        let until = self.now() + POLL_TIMEOUT;
         self.step(until);
     }
 
@@ -228,14 +228,14 @@ impl Client {
                 self.last_error = reason;
                 self.socket = None;
             }
-            Action::Prove(host, challenge) => self.prove(&host, challenge.as_deref()),
+            Action::Authenticate(host, challenge) => self.prove(&host, challenge.as_deref()),
             // A late response is discarded.
             Action::Response(tag, response) if self.in_flight.contains(&tag) => {
                 self.responses.insert(tag, response);
             }
             Action::Response(..) => {}
             Action::Changed(_) => self.has_changed = true,
-            Action::Began | Action::Resumed => (self.has_changed, self.failed) = (true, 0),
+            Action::Started | Action::Resumed => (self.has_changed, self.failed) = (true, 0),
         }
     }
 

@@ -21,12 +21,12 @@ use crate::os::clock::Clock;
 use crate::os::{host, limits, thread};
 
 /// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
-const NEWS_MAX: Duration = Duration::from_secs(1);
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new node waits for a cluster that it may join.
-const CLUSTER_MAX: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
-const RESTORE_MAX: Duration = Duration::from_secs(4);
-const PAUSE: Duration = Duration::from_millis(100);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(4);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Exits on SIGTERM and SIGINT until the sender is dropped. A container's first process has no default signal handlers,
 /// and this phase can take a long time.
@@ -70,7 +70,7 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), String> 
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let storage = NodeStorage::open(disk, start.clone(), controller_port, &mut prng)?;
     let client = Client::new(address, &start, clock, prng.next_u64());
-    let mut entrance = Entrance {
+    let mut entrance = Joiner {
         start,
         storage,
         client,
@@ -95,7 +95,7 @@ pub fn enter(start: ZooKeeperStart) -> Result<(NodeConfig, Membership), String> 
     Ok((config, membership))
 }
 
-struct Entrance {
+struct Joiner {
     start: ZooKeeperStart,
     storage: NodeStorage,
     client: Client,
@@ -103,10 +103,10 @@ struct Entrance {
     prng: Prng,
 }
 
-impl Entrance {
+impl Joiner {
     /// Rejoins a cluster whose identity is already on disk.
     fn come_back(&mut self) -> Result<(Member, Addresses), String> {
-        let connected = self.client.connect(NEWS_MAX, 1);
+        let connected = self.client.connect(REJOIN_TIMEOUT, 1);
         self.storage.host = self.own_host();
         let member = self.storage.member()?.expect("it was one before");
         let registered = connected.and_then(|()| {
@@ -115,7 +115,7 @@ impl Entrance {
             let registered =
                 made.and_then(|()| member.appear(&mut self.client, self.clock.now().wall.0));
             match registered {
-                Err(MembershipError::Refused(reason)) => Ok(Err(self.at_zookeeper(&reason))),
+                Err(MembershipError::Rejected(reason)) => Ok(Err(self.at_zookeeper(&reason))),
                 Err(other) => Err(self.at_zookeeper(&other)),
                 Ok(controllers) => Ok(Ok(controllers)),
             }
@@ -150,23 +150,23 @@ impl Entrance {
                     info!(cluster, node, "this node joined the cluster");
                     return Ok(entered);
                 }
-                Err(MembershipError::Refused(reason)) => return Err(self.at_zookeeper(&reason)),
+                Err(MembershipError::Rejected(reason)) => return Err(self.at_zookeeper(&reason)),
                 Err(other) => self.at_zookeeper(&other),
             };
-            if self.clock.now().mono.since(begun) > CLUSTER_MAX {
+            if self.clock.now().mono.since(begun) > JOIN_TIMEOUT {
                 return Err(reason);
             }
             if last_logged != reason {
                 info!("waiting: {reason}");
                 last_logged = reason;
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_INTERVAL);
         }
     }
 
     fn try_to_come_in(&mut self, begun: Instant) -> Result<(Member, Addresses), MembershipError> {
         // If an old cluster's data is present, a missing path is a configuration error.
-        if !self.storage.has_old_data().map_err(MembershipError::Refused)? {
+        if !self.storage.has_old_data().map_err(MembershipError::Rejected)? {
             self.client.make_chroot()?;
             self.wait_for_restore(begun)?;
         }
@@ -194,10 +194,10 @@ impl Entrance {
     /// A ZooKeeper that has just started may be empty because it lost its data. If this node founded a cluster there
     /// before the existing nodes reconnect, all of them would stop.
     fn wait_for_restore(&mut self, connected: Instant) -> Result<(), MembershipError> {
-        let is_early = self.clock.now().mono.since(connected) < RESTORE_MAX;
+        let is_early = self.clock.now().mono.since(connected) < RESTORE_TIMEOUT;
         if is_early && self.client.was_unreachable && self.client.get(nodes::CLUSTER)?.is_none() {
             let reason = "it has just become reachable and has no cluster, but existing nodes may still register one";
-            return Err(MembershipError::Waits(reason.into()));
+            return Err(MembershipError::Retriable(reason.into()));
         }
         Ok(())
     }

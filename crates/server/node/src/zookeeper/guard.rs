@@ -8,7 +8,7 @@ use bytes::Bytes;
 use milena_auth::ZooKeeperLogins;
 use milena_auth::jaas::JaasFile;
 use milena_base::Instant;
-use milena_config::{SystemProperties, ZooKeeperGuard};
+use milena_config::{SystemProperties, ZooKeeperSecurity};
 use milena_connection::{Login, LoginStep};
 use milena_tls::ClientTls;
 use milena_zk_migration::ZooKeeperStart;
@@ -24,7 +24,7 @@ const SECTION: &str = "Client";
 const SERVICE: &str = "zookeeper";
 
 #[derive(Default)]
-pub struct Guard {
+pub struct Security {
     tls: Option<ClientTls>,
     logins: Option<ZooKeeperLogins>,
     pub sets_acls: bool,
@@ -32,11 +32,11 @@ pub struct Guard {
     login: Option<Box<dyn Login>>,
 }
 
-impl Guard {
-    pub fn read(start: &ZooKeeperStart) -> std::result::Result<Guard, String> {
+impl Security {
+    pub fn read(start: &ZooKeeperStart) -> std::result::Result<Security, String> {
         let options = milena_http_client::system_properties();
         let keys = start.guard.clone().or(&options.zookeeper);
-        let guard = Guard {
+        let guard = Security {
             tls: tls(&keys, &options)?,
             logins: logins(&keys, &options)?,
             sets_acls: keys.sets_acls(),
@@ -99,7 +99,7 @@ impl Guard {
 }
 
 fn tls(
-    keys: &ZooKeeperGuard,
+    keys: &ZooKeeperSecurity,
     options: &SystemProperties,
 ) -> std::result::Result<Option<ClientTls>, String> {
     if !keys.has_tls() {
@@ -111,7 +111,7 @@ fn tls(
 }
 
 fn logins(
-    keys: &ZooKeeperGuard,
+    keys: &ZooKeeperSecurity,
     options: &SystemProperties,
 ) -> std::result::Result<Option<ZooKeeperLogins>, String> {
     let is_off = keys

@@ -12,7 +12,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use milena_broker::Action;
-use milena_zk_migration::{Addresses, Member, MembershipError, NextSync, Register};
+use milena_zk_migration::{Addresses, Member, MembershipError, NextSync, Registration};
 use tracing::{info, warn};
 
 use crate::edge::Edge;
@@ -24,9 +24,9 @@ pub use entrance::enter;
 pub use old_cluster::find_old_cluster;
 
 /// The interval between updates.
-const PAUSE: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while a change is expected.
-const SOON: Duration = Duration::from_millis(50);
+const FAST_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The request timeout of a running node, and the total timeout at shutdown.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -62,12 +62,12 @@ impl Membership {
 }
 
 /// The registration thread and the sender that stops it.
-pub(crate) struct Keeper {
+pub(crate) struct RegistrationThread {
     stop: Sender<()>,
     ended: std::sync::mpsc::Receiver<()>,
 }
 
-impl Keeper {
+impl RegistrationThread {
     /// Stops the thread after the node has left its cluster, without waiting long for an unresponsive ZooKeeper.
     pub fn stop(self) {
         if self.stop.send(()).is_ok() {
@@ -77,28 +77,28 @@ impl Keeper {
 }
 
 /// Maintains the node's registration in ZooKeeper while it runs.
-pub(crate) fn keep(edge: Arc<Edge>, membership: Membership) -> std::io::Result<Keeper> {
+pub(crate) fn keep(edge: Arc<Edge>, membership: Membership) -> std::io::Result<RegistrationThread> {
     let (stop, stopped) = channel();
     let (end, ended) = channel();
     let Membership {
         mut client, member, ..
     } = membership;
     client.time_limit = TIMEOUT;
-    let mut register = Register::new(Box::new(ThisNode(edge.broker.clone())), member);
+    let mut register = Registration::new(Box::new(ThisNode(edge.broker.clone())), member);
     let work = move || {
         let mut is_reachable = true;
         loop {
             let visit = register.visit(&mut client, edge.clock.now());
-            if let Err(MembershipError::Refused(reason)) = &visit {
+            if let Err(MembershipError::Rejected(reason)) = &visit {
                 let address = client.address();
                 edge.post(Action::Halt(format!("ZooKeeper at {address}: {reason}")));
                 return;
             }
             log_reachability(&client, &visit, &mut is_reachable);
             let pause = match visit {
-                Ok(NextSync::AtOnce) => Duration::ZERO,
-                Ok(NextSync::Soon) => SOON,
-                _ => PAUSE,
+                Ok(NextSync::Immediately) => Duration::ZERO,
+                Ok(NextSync::Soon) => FAST_SYNC_INTERVAL,
+                _ => SYNC_INTERVAL,
             };
             match stopped.recv_timeout(pause) {
                 Err(RecvTimeoutError::Timeout) => client.look(),
@@ -113,7 +113,7 @@ pub(crate) fn keep(edge: Arc<Edge>, membership: Membership) -> std::io::Result<K
         drop(end);
     };
     thread::try_spawn("zookeeper", work)?;
-    Ok(Keeper { stop, ended })
+    Ok(RegistrationThread { stop, ended })
 }
 
 /// Logs once when ZooKeeper becomes unreachable, and once when it recovers.

@@ -12,14 +12,14 @@ use milena_zk_migration::{
     cluster_id, format_by_hand, look, note_returned, running, write_final_metadata,
 };
 
-use super::PAUSE;
+use super::SYNC_INTERVAL;
 use super::client::Client;
 use super::entrance::{address, controller_port, enter};
 use crate::os::clock::Clock;
 use crate::os::limits;
 
 /// A cluster in the ZooKeeper that a properties file names.
-struct InZooKeeper {
+struct ZooKeeperCluster {
     start: ZooKeeperStart,
     client: Client,
     clock: Clock,
@@ -38,7 +38,7 @@ pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, St
     let mut client = Client::new(address(&start)?, &start, clock, prng.next_u64());
     let connected = client.connect(start.connection_timeout, usize::MAX);
     connected.map_err(|reason| format!("no ZooKeeper: {reason}"))?;
-    Ok(Box::new(InZooKeeper {
+    Ok(Box::new(ZooKeeperCluster {
         start,
         client,
         clock,
@@ -47,13 +47,13 @@ pub fn find_old_cluster(start: ZooKeeperStart) -> Result<Box<dyn OldCluster>, St
     }))
 }
 
-impl InZooKeeper {
+impl ZooKeeperCluster {
     fn at_zookeeper(&self, reason: &dyn std::fmt::Display) -> String {
         format!("ZooKeeper at {}: {reason}", self.client.address())
     }
 }
 
-impl OldCluster for InZooKeeper {
+impl OldCluster for ZooKeeperCluster {
     fn options(&self, config: &NodeConfig) -> Options {
         let secrets = self.start.password_secrets.clone();
         Options::new(config, secrets, self.clock.now().wall)
@@ -113,11 +113,11 @@ impl OldCluster for InZooKeeper {
             let result = write_final_metadata(&mut self.client, &id, image);
             let is_over = self.clock.now().mono.since(begun) > self.start.session_timeout * 2;
             match result {
-                Err(MembershipError::Waits(reason)) if !is_over => {
+                Err(MembershipError::Retriable(reason)) if !is_over => {
                     if !std::mem::replace(&mut is_reported, true) {
                         report(&reason);
                     }
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(SYNC_INTERVAL);
                     self.client.look();
                 }
                 result => return result.map_err(|reason| self.at_zookeeper(&reason)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use milena_broker::{Broker, ListenerKind, ListenerSettings};
 use milena_metadata::Image;
-use milena_zk_migration::{Addresses, OwnListener, RunningNode};
+use milena_zk_migration::{Addresses, NodeListener, RunningNode};
 
 pub(super) struct ThisNode(pub Broker);
 
@@ -21,8 +21,8 @@ impl RunningNode for ThisNode {
         self.0.view.active_controller()
     }
 
-    fn listeners(&self) -> Vec<OwnListener> {
-        let own = |listener: &ListenerSettings| OwnListener {
+    fn listeners(&self) -> Vec<NodeListener> {
+        let own = |listener: &ListenerSettings| NodeListener {
             name: listener.name.clone(),
             is_broker: listener.kind == ListenerKind::Broker,
             advertised_host: listener.advertised_host.clone(),

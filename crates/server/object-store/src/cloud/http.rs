@@ -13,7 +13,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 
-use super::streamed::Streamed;
+use super::streamed::StreamedBody;
 use crate::settings::CloudSettings;
 
 /// Enough for a page of a listing.
@@ -118,7 +118,7 @@ impl Http {
         let transfer = (length as u64).saturating_add(limit.unwrap_or(0)) / BYTES_PER_SECOND_MIN;
         let limit = limit.unwrap_or(RESPONSE_BYTES_MAX);
         let timeout = ATTEMPT_TIMEOUT + Duration::from_secs(transfer.min(3600));
-        let streamed = Streamed::replacing(length).filter(|_| head.method == hyper::Method::PUT);
+        let streamed = StreamedBody::replacing(length).filter(|_| head.method == hyper::Method::PUT);
         let request = Request::new(head.method, url);
         let request = match streamed {
             Some(streamed) => streamed.attach_to(request),

@@ -7,7 +7,7 @@ use object_store::gcp::GcpCredentialProvider;
 
 use super::http::{Http, elements};
 
-pub(super) struct Incomplete {
+pub(super) struct IncompleteUploads {
     pub http: Http,
     /// The bucket's URL.
     pub url: String,
@@ -27,7 +27,7 @@ fn generic(error: impl std::error::Error + Send + Sync + 'static) -> object_stor
     }
 }
 
-impl Incomplete {
+impl IncompleteUploads {
     /// The ids of up to a thousand uploads to exactly this key.
     pub async fn ids(&self, key: &str) -> object_store::Result<Vec<String>> {
         let mut request = HttpRequest::new(HttpRequestBody::empty());

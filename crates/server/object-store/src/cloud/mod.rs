@@ -23,7 +23,7 @@ use crate::OpenError;
 use crate::runtime::random;
 use crate::settings::{CloudSettings, Provider};
 use http::{BodyLimit, Failure, Http};
-use incomplete::Incomplete;
+use incomplete::IncompleteUploads;
 use upload::CloudUpload;
 
 const ATTEMPTS_MAX: u32 = 5;
@@ -44,7 +44,7 @@ struct Bucket {
     streaming: Option<Arc<dyn Client>>,
     /// Whether a streamed part is sent with its MD5, in place of a signature over its bytes.
     sends_md5: bool,
-    incomplete: Option<Incomplete>,
+    incomplete: Option<IncompleteUploads>,
     location: String,
     secrets: Vec<String>,
     attributes: Attributes,

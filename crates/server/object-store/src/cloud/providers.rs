@@ -13,7 +13,7 @@ use object_store::{CredentialProvider, RetryConfig};
 
 use super::Client;
 use super::http::Http;
-use super::incomplete::{Incomplete, Signer};
+use super::incomplete::{IncompleteUploads, Signer};
 use crate::settings::{CloudSettings, OPTION_PREFIX, Provider};
 
 /// Parts of the names of options and variables whose values are secret.
@@ -32,9 +32,9 @@ const CREDENTIAL_NAMES: [&str; 9] = [
 ];
 
 /// The client, the one for streamed parts, and the access to incomplete uploads.
-type Built = Result<(Arc<dyn Client>, Option<Arc<dyn Client>>, Option<Incomplete>), String>;
+type BuildResult = Result<(Arc<dyn Client>, Option<Arc<dyn Client>>, Option<IncompleteUploads>), String>;
 
-pub(super) fn build(settings: &CloudSettings, http: Http) -> Built {
+pub(super) fn build(settings: &CloudSettings, http: Http) -> BuildResult {
     match settings.provider {
         Provider::S3 => s3(settings, http),
         Provider::Gcs => gcs(settings, http),
@@ -125,7 +125,7 @@ fn no_retries() -> RetryConfig {
     }
 }
 
-fn s3(settings: &CloudSettings, http: Http) -> Built {
+fn s3(settings: &CloudSettings, http: Http) -> BuildResult {
     use AmazonS3ConfigKey as Key;
     let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
     let entries = entries::<Key>(settings, "aws_", |key| {
@@ -185,11 +185,11 @@ fn s3(settings: &CloudSettings, http: Http) -> Built {
     Ok((
         Arc::new(client),
         may_stream.then_some(streaming),
-        Some(Incomplete { http, url, signer }),
+        Some(IncompleteUploads { http, url, signer }),
     ))
 }
 
-fn gcs(settings: &CloudSettings, http: Http) -> Built {
+fn gcs(settings: &CloudSettings, http: Http) -> BuildResult {
     use GoogleConfigKey as Key;
     let mut builder = GoogleCloudStorageBuilder::new();
     for (key, value) in entries::<Key>(settings, "google_", |key| {
@@ -216,11 +216,11 @@ fn gcs(settings: &CloudSettings, http: Http) -> Built {
     Ok((
         client.clone(),
         Some(client),
-        Some(Incomplete { http, url, signer }),
+        Some(IncompleteUploads { http, url, signer }),
     ))
 }
 
-fn azure(settings: &CloudSettings, http: Http) -> Built {
+fn azure(settings: &CloudSettings, http: Http) -> BuildResult {
     use AzureConfigKey as Key;
     let mut builder = MicrosoftAzureBuilder::new();
     let is_supported: fn(&Key) -> bool = |key| !matches!(key, Key::Client(_) | Key::ContainerName);

@@ -14,16 +14,16 @@ use object_store::PutPayload;
 
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
-tokio::task_local!(static CURRENT: Streamed);
+tokio::task_local!(static CURRENT: StreamedBody);
 
 #[derive(Clone)]
-pub(super) struct Streamed {
+pub(super) struct StreamedBody {
     pub slice: FileSlice,
     /// The digest of the bytes as they were verified. The store rejects a body that differs.
     pub md5: Option<[u8; 16]>,
 }
 
-impl Streamed {
+impl StreamedBody {
     pub fn placeholder(&self) -> PutPayload {
         let length = self.slice.length as usize;
         let starts = (0..length).step_by(ZEROS.len());
@@ -38,8 +38,8 @@ impl Streamed {
 
     /// The file that replaces the body of a PUT with this length. A call may also request credentials, but never with
     /// a PUT that has a body.
-    pub fn replacing(length: usize) -> Option<Streamed> {
-        let current = CURRENT.try_with(Streamed::clone).ok();
+    pub fn replacing(length: usize) -> Option<StreamedBody> {
+        let current = CURRENT.try_with(StreamedBody::clone).ok();
         current.filter(|current| current.slice.length as usize == length)
     }
 

@@ -10,7 +10,7 @@ use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{PutMultipartOptions, PutOptions, PutPayload};
 
-use super::streamed::Streamed;
+use super::streamed::StreamedBody;
 use super::{Bucket, Client};
 use crate::settings::BUFFERED_PART_BYTES_MAX;
 
@@ -26,7 +26,7 @@ pub(super) struct CloudUpload {
 
 enum Part {
     Buffered(Bytes),
-    Streamed(Streamed),
+    Streamed(StreamedBody),
 }
 
 impl Bucket {
@@ -69,7 +69,7 @@ impl CloudUpload {
 
     fn take_part(&mut self) -> Part {
         match self.in_file.take() {
-            Some((slice, md5)) => Part::Streamed(Streamed {
+            Some((slice, md5)) => Part::Streamed(StreamedBody {
                 slice,
                 md5: self.bucket.sends_md5.then(|| md5.finalize().into()),
             }),

@@ -17,12 +17,12 @@ use milena_tiered::Store;
 const SECRET: &str = "dmVyeS1zZWNyZXQta2V5";
 
 /// Remote storage, and its store without the gate.
-struct Rig {
+struct Fixture {
     opened: Opened,
     store: Arc<dyn Store>,
 }
 
-impl Deref for Rig {
+impl Deref for Fixture {
     type Target = Opened;
 
     fn deref(&self) -> &Opened {
@@ -40,7 +40,7 @@ fn config(lines: &str) -> NodeConfig {
     NodeConfig::from_properties(&properties).unwrap().0
 }
 
-fn open_with(lines: &str, variables: &[(&str, &str)]) -> Result<Rig, OpenError> {
+fn open_with(lines: &str, variables: &[(&str, &str)]) -> Result<Fixture, OpenError> {
     let all = variables
         .iter()
         .chain(&[("AWS_EC2_METADATA_DISABLED", "true")]);
@@ -50,10 +50,10 @@ fn open_with(lines: &str, variables: &[(&str, &str)]) -> Result<Rig, OpenError> 
     let settings = Settings::of(&config(lines), &environment)?;
     let store = settings.store()?;
     let opened = Opened::new(settings, Default::default, || {})?;
-    Ok(Rig { opened, store })
+    Ok(Fixture { opened, store })
 }
 
-fn open(lines: &str) -> Rig {
+fn open(lines: &str) -> Fixture {
     open_with(lines, &[]).unwrap_or_else(|error| panic!("{error}"))
 }
 

@@ -108,7 +108,7 @@ fn credentials_come_from_the_options_the_environment_or_a_file_that_changes() {
         ("AWS_SECRET_ACCESS_KEY", SECRET),
         ("AWS_SESSION_TOKEN", "session"),
     ];
-    let request = |opened: &crate::Rig| {
+    let request = |opened: &crate::Fixture| {
         opened
             .block_on(opened.store.put("key", "x".into()))
             .unwrap();

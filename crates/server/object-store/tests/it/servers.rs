@@ -71,7 +71,7 @@ fn test(
     };
     assert!((0..150).any(is_created), "the bucket was not created");
     opened.block_on(check(&*opened.store, can_abort));
-    let probe = |opened: crate::Rig| opened.block_on(opened.storage.probe("1", true));
+    let probe = |opened: crate::Fixture| opened.block_on(opened.storage.probe("1", true));
     assert_eq!(probe(opened), Ok(()));
     for (bucket, secret, reason) in [
         ("other", SECRET, "does not exist"),

@@ -8,16 +8,16 @@ use milena_base::{ErrorCode, Instant, Prng, Uuid};
 use milena_records::Compression;
 
 use super::subscriptions::{Subscription, requested_metrics};
-use super::{Client, Interest, Push};
+use super::{Client, ClientSubscription, Push};
 
 /// The maximum number of instances. A new one evicts the instance that would expire next.
 const INSTANCES_MAX: usize = 16_384;
 /// An instance expires after three idle intervals, but no earlier than this.
-const KEPT_MIN: Duration = Duration::from_secs(60);
+const EXPIRY_MIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Instance {
-    interest: Interest,
+    interest: ClientSubscription,
     /// The version of the subscriptions from which the interest was computed.
     version: u64,
     connection: u64,
@@ -75,7 +75,7 @@ impl Instances {
         requested_id: Uuid,
         client: &Client<'_>,
         now: Instant,
-    ) -> Result<Interest, ErrorCode> {
+    ) -> Result<ClientSubscription, ErrorCode> {
         let id = if requested_id.is_zero() {
             Uuid::random(&mut self.prng)
         } else {
@@ -160,7 +160,7 @@ impl Instances {
         }
         let instance = self.all.get_mut(&id).expect("it was there or was made");
         self.by_end.remove(&(instance.forgotten_at, id));
-        instance.forgotten_at = now + (instance.interval() * 3).max(KEPT_MIN);
+        instance.forgotten_at = now + (instance.interval() * 3).max(EXPIRY_MIN);
         self.by_end.insert((instance.forgotten_at, id));
         instance
     }
@@ -214,8 +214,8 @@ fn check(
     }
 }
 
-fn interest(instance: Uuid, metrics: Vec<String>, interval_ms: i32) -> Interest {
-    Interest {
+fn interest(instance: Uuid, metrics: Vec<String>, interval_ms: i32) -> ClientSubscription {
+    ClientSubscription {
         instance,
         subscription: subscription_id(instance, &metrics, interval_ms),
         interval_ms,

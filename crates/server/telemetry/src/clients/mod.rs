@@ -17,10 +17,10 @@ use milena_records::{Compression, DecodeLimitError, decompress};
 
 use crate::otlp::read;
 use instances::Instances;
-use series::AllSeries;
+use series::SeriesStore;
 
 /// The maximum decompressed size of a push. `telemetry.max.bytes` limits the compressed size.
-const UNPACKED_BYTES_MAX: usize = 8 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 8 << 20;
 
 /// The client at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +37,7 @@ pub struct Client<'a> {
 
 /// The metrics requested from a client: the response to GetTelemetrySubscriptions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Interest {
+pub struct ClientSubscription {
     /// The client instance id. This node generates one if the client has none.
     pub instance: Uuid,
     /// Changes whenever the following fields change.
@@ -60,7 +60,7 @@ pub struct Push<'a> {
 
 /// An accepted push.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Pushed {
+pub struct PushResult {
     /// The number of rejected series, to be logged. Reported only the first time for each client.
     pub refused: u64,
 }
@@ -71,7 +71,7 @@ pub struct ClientMetrics {
     /// `telemetry.max.bytes`.
     bytes_max: usize,
     instances: Mutex<Instances>,
-    series: Mutex<AllSeries>,
+    series: Mutex<SeriesStore>,
     counts: Counts,
 }
 
@@ -124,7 +124,7 @@ impl ClientMetrics {
         instance: Uuid,
         client: &Client<'_>,
         now: Instant,
-    ) -> Result<Interest, ErrorCode> {
+    ) -> Result<ClientSubscription, ErrorCode> {
         let interest = lock(&self.instances).interest(instance, client, now);
         self.count(interest.as_ref().err());
         interest
@@ -136,12 +136,12 @@ impl ClientMetrics {
         push: &Push<'_>,
         client: &Client<'_>,
         now: Instant,
-    ) -> Result<Pushed, ErrorCode> {
+    ) -> Result<PushResult, ErrorCode> {
         let allowed = lock(&self.instances).allow(push, self.bytes_max, client, now);
         self.count(allowed.as_ref().err());
         let interval = allowed?;
         if push.metrics.is_empty() {
-            return Ok(Pushed::default());
+            return Ok(PushResult::default());
         }
         let unpacked = unpack(push);
         let data = unpacked.and_then(|unpacked| {
@@ -153,7 +153,7 @@ impl ClientMetrics {
                 add(&self.counts.pushes, 1);
                 add(&self.counts.refused_series, refused);
                 let refused = if is_first { refused } else { 0 };
-                Ok(Pushed { refused })
+                Ok(PushResult { refused })
             }
             Err(code) => {
                 add(&self.counts.refused_pushes, 1);
@@ -198,7 +198,7 @@ impl ClientMetrics {
 fn unpack(push: &Push<'_>) -> Result<Vec<u8>, ErrorCode> {
     let compression = Compression::from_id(push.compression.into());
     let compression = compression.ok_or(ErrorCode::UnsupportedCompressionType)?;
-    decompress(compression, push.metrics, UNPACKED_BYTES_MAX).map_err(|error| match error {
+    decompress(compression, push.metrics, DECOMPRESSED_BYTES_MAX).map_err(|error| match error {
         DecodeLimitError::TooLarge { .. } => ErrorCode::TelemetryTooLarge,
         DecodeLimitError::Corrupt(_) => ErrorCode::InvalidRecord,
     })

@@ -6,7 +6,7 @@ use super::Client;
 /// The prefix of all client metrics. None of this node's metrics has it.
 pub const PREFIX: &str = "kafka_client_";
 /// The standard KIP-714 prefix is redundant with ours.
-const DROPPED: &str = "org.apache.kafka.";
+const STANDARD_PREFIX: &str = "org.apache.kafka.";
 
 /// The labels that this node adds. A client label of the same name is renamed to `exported_…`, as in Prometheus.
 pub const INSTANCE_ID: &str = "client_instance_id";
@@ -14,13 +14,13 @@ pub const CLIENT_ID: &str = "client_id";
 pub const SOFTWARE: &str = "client_software_name";
 pub const VERSION: &str = "client_software_version";
 pub const ADDRESS: &str = "client_source_address";
-const OWN: [&str; 5] = [INSTANCE_ID, CLIENT_ID, SOFTWARE, VERSION, ADDRESS];
+const RESERVED: [&str; 5] = [INSTANCE_ID, CLIENT_ID, SOFTWARE, VERSION, ADDRESS];
 
 /// A longer client id is truncated.
 const CLIENT_ID_BYTES_MAX: usize = 256;
 
 pub fn metric(name: &str, suffix: &str) -> String {
-    let name = name.strip_prefix(DROPPED).unwrap_or(name);
+    let name = name.strip_prefix(STANDARD_PREFIX).unwrap_or(name);
     let name: String = name.chars().map(plain).collect();
     format!("{PREFIX}{name}{suffix}")
 }
@@ -31,7 +31,7 @@ pub fn label(name: &str) -> String {
     let name = name.trim_start_matches('_');
     let begins_well = name.starts_with(|c: char| c.is_ascii_alphabetic());
     match name {
-        own if OWN.contains(&own) => format!("exported_{own}"),
+        own if RESERVED.contains(&own) => format!("exported_{own}"),
         name if begins_well => name.to_owned(),
         name => format!("_{name}"),
     }

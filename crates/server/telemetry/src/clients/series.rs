@@ -19,7 +19,7 @@ const NODE_SERIES_MAX: usize = 50_000;
 /// The name and the labels of one series.
 const SERIES_BYTES_MAX: usize = 1024;
 /// A client's series expire after this many intervals without a push.
-const INTERVALS_KEPT: u32 = 3;
+const EXPIRY_INTERVALS: u32 = 3;
 
 /// An info metric with a client's software, address and group, so that each series need not repeat them.
 const INFO: &str = "kafka_client_info";
@@ -28,7 +28,7 @@ const INFO: &str = "kafka_client_info";
 type Labels = Arc<[(String, String)]>;
 
 #[derive(Debug)]
-struct OfClient {
+struct ClientSeries {
     /// The client labels on each of its series.
     own: Labels,
     /// Additional labels of the client.
@@ -41,21 +41,21 @@ struct OfClient {
 }
 
 #[derive(Debug)]
-struct OfFamily {
+struct FamilySeries {
     kind: Kind,
     /// Of each client, ordered by their labels.
     series: BTreeMap<Uuid, Vec<(Labels, f64)>>,
 }
 
 #[derive(Debug, Default)]
-pub struct AllSeries {
-    clients: BTreeMap<Uuid, OfClient>,
-    families: BTreeMap<Arc<str>, OfFamily>,
+pub struct SeriesStore {
+    clients: BTreeMap<Uuid, ClientSeries>,
+    families: BTreeMap<Arc<str>, FamilySeries>,
     /// Invariant: the sum of the clients' counts.
     count: usize,
 }
 
-impl AllSeries {
+impl SeriesStore {
     /// Stores a push. Returns the number of rejected series, and whether this is the client's first rejection.
     pub fn take(
         &mut self,
@@ -71,9 +71,9 @@ impl AllSeries {
             Entry::Vacant(_) if self.count >= NODE_SERIES_MAX => {
                 return (data.points.len() as u64 + data.left_out, true);
             }
-            Entry::Vacant(new) => new.insert(OfClient::new(instance, client, data)),
+            Entry::Vacant(new) => new.insert(ClientSeries::new(instance, client, data)),
         };
-        known.silent_at = now + interval * INTERVALS_KEPT;
+        known.silent_at = now + interval * EXPIRY_INTERVALS;
         let mut refused = data.left_out;
         for point in &data.points {
             refused += u64::from(self.put(instance, point).is_none());
@@ -104,7 +104,7 @@ impl AllSeries {
             Some(family) => family,
             None if !has_capacity => return None,
             None => {
-                let new = OfFamily {
+                let new = FamilySeries {
                     kind: point.kind,
                     series: BTreeMap::new(),
                 };
@@ -120,8 +120,8 @@ impl AllSeries {
             Some((series, Ok(at))) => {
                 let value = &mut series[at].1;
                 *value = match point.number {
-                    Number::Is(now) => now,
-                    Number::Grew(more) => *value + more,
+                    Number::Absolute(now) => now,
+                    Number::Delta(more) => *value + more,
                 };
                 return Some(());
             }
@@ -157,8 +157,8 @@ impl AllSeries {
     }
 }
 
-impl OfClient {
-    fn new(instance: Uuid, client: &Client<'_>, data: &Data<'_>) -> OfClient {
+impl ClientSeries {
+    fn new(instance: Uuid, client: &Client<'_>, data: &Data<'_>) -> ClientSeries {
         let label = |name: &str, value: String| (name.to_owned(), value);
         let own = [
             label(names::INSTANCE_ID, instance.to_string()),
@@ -170,7 +170,7 @@ impl OfClient {
             label(names::ADDRESS, client.address.to_canonical().to_string()),
         ];
         let resource_labels = labels(&data.resource, SERIES_BYTES_MAX).unwrap_or_default();
-        OfClient {
+        ClientSeries {
             own: own.into(),
             info: info.into_iter().chain(resource_labels).collect(),
             families: BTreeSet::new(),
@@ -196,7 +196,7 @@ fn labels(attributes: &[Attribute<'_>], bytes_max: usize) -> Option<Vec<(String,
 }
 
 /// Reports all series by family. The reader may be slow, so the lock is held only while one family is copied.
-pub fn show(all: &Mutex<AllSeries>, now: Instant, sink: &mut dyn Sink) {
+pub fn show(all: &Mutex<SeriesStore>, now: Instant, sink: &mut dyn Sink) {
     let mut locked = lock(all);
     locked.forget_silent(now);
     let clients: Vec<(Labels, Labels)> = { locked.clients.values() }
@@ -228,9 +228,9 @@ fn family(name: &str, kind: Kind) -> Family<'_> {
     }
 }
 
-type Copied = (Arc<str>, Kind, Vec<(Labels, Labels, f64)>);
+type FamilySnapshot = (Arc<str>, Kind, Vec<(Labels, Labels, f64)>);
 
-fn next_family(all: &Mutex<AllSeries>, last: Option<&Arc<str>>) -> Option<Copied> {
+fn next_family(all: &Mutex<SeriesStore>, last: Option<&Arc<str>>) -> Option<FamilySnapshot> {
     let locked = lock(all);
     let after = last.map_or(Bound::Unbounded, Bound::Excluded);
     let next = locked

@@ -70,7 +70,7 @@ fn payload(numbers: std::ops::Range<i32>) -> Vec<u8> {
     requests.pop().unwrap_or_default()
 }
 
-fn push<'a>(interest: &Interest, metrics: &'a [u8]) -> Push<'a> {
+fn push<'a>(interest: &ClientSubscription, metrics: &'a [u8]) -> Push<'a> {
     Push {
         instance: interest.instance,
         subscription: interest.subscription,
@@ -204,7 +204,7 @@ fn pushes_in_all_codecs_are_exposed_without_name_collisions() {
         let now = at(u64::from(compression as u8) * 1000 + 1);
         assert_eq!(
             metrics.push(&push, &client, now),
-            Ok(Pushed::default()),
+            Ok(PushResult::default()),
             "{codec}"
         );
     }
@@ -267,7 +267,7 @@ fn a_client_has_500_series_and_a_node_50_000() {
 fn a_small_push_can_not_become_a_huge_one() {
     let (metrics, client) = (curious(), client(1));
     let interest = metrics.interest(Uuid::ZERO, &client, at(0)).unwrap();
-    let bomb = compress(Compression::Zstd.into(), &vec![0; UNPACKED_BYTES_MAX + 1]).unwrap();
+    let bomb = compress(Compression::Zstd.into(), &vec![0; DECOMPRESSED_BYTES_MAX + 1]).unwrap();
     let bomb = Push {
         compression: 4,
         ..push(&interest, &bomb)

@@ -181,7 +181,7 @@ mod tests {
             assert_eq!(data.resource[0].value, "milena");
             let first = &data.points[0];
             assert_eq!((first.name, first.kind), (BYTES_IN.name, Kind::Counter));
-            assert_eq!(first.number, Number::Is(0.5));
+            assert_eq!(first.number, Number::Absolute(0.5));
             assert_eq!(first.attributes.as_ref().unwrap()[0].value, "orders");
             points += data.points.len() as u64 + data.left_out;
         }

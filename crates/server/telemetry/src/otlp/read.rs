@@ -21,16 +21,16 @@ pub struct Attribute<'a> {
 /// The value of a data point.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Number {
-    Is(f64),
+    Absolute(f64),
     /// The increase since the previous push.
-    Grew(f64),
+    Delta(f64),
 }
 
 impl Number {
     /// The value of a series that begins with this point.
     pub(crate) fn first(self) -> f64 {
         match self {
-            Number::Is(value) | Number::Grew(value) => value,
+            Number::Absolute(value) | Number::Delta(value) => value,
         }
     }
 }
@@ -99,7 +99,7 @@ fn last(message: &[u8], field_number: u64) -> Result<Option<Value<'_>>, Malforme
 const GAUGE: (u64, u64) = (5, 7);
 const SUM: (u64, u64) = (7, 7);
 /// Histograms, exponential histograms and summaries: each has a count and a sum.
-const SPREAD: [(u64, u64); 3] = [(9, 9), (10, 1), (11, 7)];
+const DISTRIBUTIONS: [(u64, u64); 3] = [(9, 9), (10, 1), (11, 7)];
 
 fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malformed> {
     let name = last(metric, 1)?.map_or(Ok(""), Value::text)?;
@@ -109,7 +109,7 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
             let Some(value) = number(point)? else {
                 continue;
             };
-            let value = (Kind::Gauge, Number::Is(value));
+            let value = (Kind::Gauge, Number::Absolute(value));
             data.add((name, ""), value, point, GAUGE.1)?;
         }
     }
@@ -126,7 +126,7 @@ fn read_metric<'a>(metric: &'a [u8], data: &mut Data<'a>) -> Result<(), Malforme
             data.add((name, ""), (kind, to_number(value, is_delta)), point, SUM.1)?;
         }
     }
-    for (field, attributes) in SPREAD {
+    for (field, attributes) in DISTRIBUTIONS {
         for spread in all(metric, field) {
             let spread = spread?;
             let is_delta = is_delta(spread)?;
@@ -152,9 +152,9 @@ fn is_delta(message: &[u8]) -> Result<bool, Malformed> {
 
 fn to_number(value: f64, is_delta: bool) -> Number {
     if is_delta {
-        Number::Grew(value)
+        Number::Delta(value)
     } else {
-        Number::Is(value)
+        Number::Absolute(value)
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) struct CleaningRules {
 }
 
 /// The part of a batch that stays.
-pub(super) enum KeptPart {
+pub(super) enum RetainedPart {
     Nothing,
     /// The whole batch, byte for byte.
     WholeBatch,
@@ -60,7 +60,7 @@ impl CleaningRules {
         role: TransactionRole,
         map: &OffsetMap,
         counts: &mut Counts,
-    ) -> io::Result<KeptPart> {
+    ) -> io::Result<RetainedPart> {
         let header = batch.header();
         let discarded = role.discardable && self.can_be_removed_now(header);
         let kept_when_empty =
@@ -79,7 +79,7 @@ impl CleaningRules {
         let empty_txn = role.discardable && header.is_control();
         let new_horizon = (selected.tombstones || empty_txn) && header.delete_horizon().is_none();
         if selected.kept == records && !new_horizon && !header.is_old() {
-            return Ok(KeptPart::WholeBatch);
+            return Ok(RetainedPart::WholeBatch);
         }
         let horizon = if new_horizon {
             Some(Timestamp(
@@ -89,7 +89,7 @@ impl CleaningRules {
             header.delete_horizon()
         };
         let left = retain_records(batch, &selected.keep, horizon, Limits::default());
-        left.map(KeptPart::SomeRecords).map_err(invalid)
+        left.map(RetainedPart::SomeRecords).map_err(invalid)
     }
 
     /// Whether a batch of no use can be removed now. A transaction marker stays for another `delete.retention.ms` after
@@ -161,10 +161,10 @@ struct SelectedRecords {
     tombstones: bool,
 }
 
-fn without_records(header: &BatchHeader, kept: bool) -> KeptPart {
+fn without_records(header: &BatchHeader, kept: bool) -> RetainedPart {
     if kept {
-        KeptPart::SomeRecords(emptied(header))
+        RetainedPart::SomeRecords(emptied(header))
     } else {
-        KeptPart::Nothing
+        RetainedPart::Nothing
     }
 }

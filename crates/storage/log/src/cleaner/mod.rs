@@ -44,7 +44,7 @@ use crate::options::LogOptions;
 use crate::reader::aborted_between;
 use crate::segment::{AbortedTxn, AppendedBatch, Appender, Env, Segment};
 pub use dirty::Cleanable;
-use filter::{CleaningRules, Counts, KeptPart, LastBatch};
+use filter::{CleaningRules, Counts, RetainedPart, LastBatch};
 use offset_map::OffsetMap;
 use source::SegmentReader;
 use transactions::Transactions;
@@ -135,7 +135,7 @@ enum Phase {
         groups: VecDeque<Range<usize>>,
         current: Option<Copying>,
     },
-    Over,
+    Finished,
 }
 
 /// The first pass, which fills the map.
@@ -203,7 +203,7 @@ impl Log {
             map,
             rules,
             transactions: Transactions::default(),
-            phase: Phase::Over,
+            phase: Phase::Finished,
             stats: CleanStats::default(),
         };
         let mapping = cleaning.begin_mapping();
@@ -257,7 +257,7 @@ impl Cleaning {
     }
 
     fn try_step(&mut self) -> io::Result<Option<CleanStep>> {
-        match std::mem::replace(&mut self.phase, Phase::Over) {
+        match std::mem::replace(&mut self.phase, Phase::Finished) {
             Phase::Mapping(mut mapping) => {
                 let is_mapped = self.map_next(&mut mapping)?;
                 self.phase = if is_mapped {
@@ -268,7 +268,7 @@ impl Cleaning {
                 Ok(None)
             }
             Phase::Copying { groups, current } => self.copy_next(groups, current),
-            Phase::Over => Ok(Some(CleanStep::Done {
+            Phase::Finished => Ok(Some(CleanStep::Done {
                 cleaned_to: self.cleaned_to(),
             })),
         }
@@ -427,7 +427,7 @@ impl Cleaning {
         if source.is_at_end() {
             return Ok(());
         }
-        let mut kept = Kept::default();
+        let mut kept = RetainedBatches::default();
         for batch in source.next(self.io_buffer_bytes)? {
             self.copy_batch(&batch, &copying.target, &mut kept)?;
             // A batch can grow when it is compressed again.
@@ -439,7 +439,7 @@ impl Cleaning {
         self.write_kept(copying, kept)
     }
 
-    fn write_kept(&mut self, copying: &mut Copying, kept: Kept) -> io::Result<()> {
+    fn write_kept(&mut self, copying: &mut Copying, kept: RetainedBatches) -> io::Result<()> {
         self.stats.bytes_written += kept.bytes as u64;
         let parts: Vec<&[u8]> = kept.parts.iter().map(|part| &part[..]).collect();
         let interval = self.options.index_interval_bytes;
@@ -457,7 +457,7 @@ impl Cleaning {
         SegmentReader::new(segment, 0)
     }
 
-    fn copy_batch(&mut self, batch: &Batch, target: &Segment, kept: &mut Kept) -> io::Result<()> {
+    fn copy_batch(&mut self, batch: &Batch, target: &Segment, kept: &mut RetainedBatches) -> io::Result<()> {
         self.stats.bytes_read += batch.bytes().len() as u64;
         let role = self.transactions.on_batch(batch.header(), batch.bytes());
         if let Some(txn) = role.aborts {
@@ -471,9 +471,9 @@ impl Cleaning {
         self.stats.records_kept += counts.kept;
         self.stats.keyless += counts.keyless;
         let bytes = match left {
-            KeptPart::Nothing => return Ok(()),
-            KeptPart::WholeBatch => batch.bytes().clone(),
-            KeptPart::SomeRecords(bytes) => bytes,
+            RetainedPart::Nothing => return Ok(()),
+            RetainedPart::WholeBatch => batch.bytes().clone(),
+            RetainedPart::SomeRecords(bytes) => bytes,
         };
         kept.push(bytes);
         Ok(())
@@ -493,13 +493,13 @@ impl Cleaning {
 
 /// The batches that stay, which are written together.
 #[derive(Default)]
-struct Kept {
+struct RetainedBatches {
     parts: Vec<Bytes>,
     appended: Vec<AppendedBatch>,
     bytes: usize,
 }
 
-impl Kept {
+impl RetainedBatches {
     fn push(&mut self, bytes: Bytes) {
         let header = BatchHeader::parse(&bytes).expect("a batch has a header");
         self.appended.push(AppendedBatch {

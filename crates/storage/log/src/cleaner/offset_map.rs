@@ -5,7 +5,7 @@
 //! hash. Kafka uses MD5, with which a client can make the cleaner remove another key's record.
 
 use milena_base::Offset;
-use milena_records::{Field, Outline, Piece, RecordError, Scan};
+use milena_records::{Field, RecordOutline, Piece, RecordError, Scan};
 use sha2::{Digest, Sha256};
 
 const HASH_BYTES: usize = 16;
@@ -18,7 +18,7 @@ pub(super) type HashSecret = [u8; 16];
 type KeyHash = [u8; HASH_BYTES];
 
 /// A record, and the hash of its key unless that is null.
-pub(super) type Keyed = (Outline, Option<KeyHash>);
+pub(super) type Keyed = (RecordOutline, Option<KeyHash>);
 
 pub(super) struct OffsetMap {
     secret: HashSecret,

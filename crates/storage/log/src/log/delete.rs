@@ -21,7 +21,7 @@ const FUTURE_TOLERANCE_MS: i64 = 60_000;
 
 /// The result of a retention check.
 #[derive(Debug, Default)]
-pub struct Retained {
+pub struct RetentionResult {
     /// Number of deleted segments.
     pub segments: usize,
     /// Size of their log files.
@@ -111,9 +111,9 @@ impl Log {
 
     /// Deletes the segments below the log start offset. If `cleanup.policy` has `delete`, also deletes the segments
     /// that are too old, or too many. A segment with records at or above the high watermark always stays.
-    pub fn retention(&mut self, now: Now, high_watermark: Offset) -> Result<Retained, Fault> {
+    pub fn retention(&mut self, now: Now, high_watermark: Offset) -> Result<RetentionResult, Fault> {
         self.check_writable()?;
-        let mut done = Retained::default();
+        let mut done = RetentionResult::default();
         let start = self.log_start();
         let reason = || format!("they are below the log start offset {start}");
         let mut check = Check {
@@ -191,7 +191,7 @@ impl Log {
     /// Deletes the oldest segments while `goes` returns `true`. It gets a segment and the base offset of the next one.
     fn drop_while(
         &mut self,
-        done: &mut Retained,
+        done: &mut RetentionResult,
         check: Check,
         reason: impl FnOnce() -> String,
         mut goes: impl FnMut(&Segment, Option<Offset>) -> std::io::Result<bool>,

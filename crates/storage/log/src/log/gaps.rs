@@ -25,7 +25,7 @@ use crate::log::Log;
 use crate::names::FileKind;
 
 /// No segment has a base offset as large as this.
-const NOTES_FROM: Offset = Offset(i64::MAX / 2);
+const MARKER_OFFSET_MIN: Offset = Offset(i64::MAX / 2);
 
 fn path(dir: &Path, upto: Offset) -> PathBuf {
     FileKind::TxnIndex.path(dir, Offset(i64::MAX - upto.0))
@@ -33,7 +33,7 @@ fn path(dir: &Path, upto: Offset) -> PathBuf {
 
 /// The offset up to which gaps are allowed, if this file is the gap marker.
 pub(in crate::log) fn gaps_allowed_by(kind: FileKind, offset: Offset) -> Option<Offset> {
-    let is_note = kind == FileKind::TxnIndex && offset > NOTES_FROM;
+    let is_note = kind == FileKind::TxnIndex && offset > MARKER_OFFSET_MIN;
     is_note.then(|| Offset(i64::MAX - offset.0))
 }
 

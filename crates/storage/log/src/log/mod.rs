@@ -34,7 +34,7 @@ use crate::reader::LogReader;
 use crate::segment::{Appender, Env, Segment};
 pub use append::LogAppended;
 pub use close::{Closed, Unsynced};
-pub use delete::{Dropped, Retained};
+pub use delete::{Dropped, RetentionResult};
 pub use flush::Flush;
 pub use open::{OpenHints, Opened};
 use tiered::Tiers;
@@ -115,9 +115,9 @@ pub(crate) struct Deletion {
 
 /// See [`Log::write_topic_id_step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum IdStep {
+pub enum TopicIdStep {
     Stage,
-    Place,
+    Rename,
     Done,
 }
 
@@ -265,18 +265,18 @@ impl Log {
 
     /// Does one step of writing `partition.metadata` for many new logs together. The caller syncs the file system after
     /// each step. A log that has written its file meanwhile does nothing.
-    pub fn write_topic_id_step(&mut self, step: IdStep) -> Result<(), Fault> {
+    pub fn write_topic_id_step(&mut self, step: TopicIdStep) -> Result<(), Fault> {
         let (Some(id), false) = (self.topic_id, self.is_id_written) else {
             return Ok(());
         };
         let path = self.dir().join(PARTITION_METADATA);
         let disk = &*self.shared.env.disk;
         let done = match step {
-            IdStep::Stage => {
+            TopicIdStep::Stage => {
                 stage(disk, &path, partition_metadata::format(id).as_bytes()).map(drop)
             }
-            IdStep::Place => place(disk, &path),
-            IdStep::Done => {
+            TopicIdStep::Rename => place(disk, &path),
+            TopicIdStep::Done => {
                 self.is_id_written = true;
                 Ok(())
             }

@@ -12,7 +12,7 @@ use crate::producers::{BATCHES_REMEMBERED, BatchMetadata, ProducerBatch};
 use crate::segment::scan::Step;
 
 /// The number of offsets to search, back from the first batch that is known from memory.
-const LOOKED_THROUGH_MAX: i64 = 10_000;
+const SEARCHED_OFFSETS_MAX: i64 = 10_000;
 
 impl Log {
     /// The batch in the log that has the same sequence numbers, if the state may lack some of the producer's last
@@ -27,7 +27,7 @@ impl Log {
             return Ok(None);
         };
         let end = first.first_offset();
-        let from = Offset(end.0 - LOOKED_THROUGH_MAX).max(self.log_start());
+        let from = Offset(end.0 - SEARCHED_OFFSETS_MAX).max(self.log_start());
         let segments = self.shared.segments.load_full();
         let begin = segments.partition_point(|segment| segment.base() <= from);
         for segment in &segments[begin.saturating_sub(1)..] {

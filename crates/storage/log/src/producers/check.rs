@@ -56,14 +56,14 @@ pub enum BatchCheck {
     Duplicate(BatchMetadata),
 }
 
-pub type AppendRefusal = (ErrorCode, String);
+pub type AppendRejection = (ErrorCode, String);
 
 pub(crate) fn check(
     entry: &ProducerEntry,
     batch: &ProducerBatch,
     origin: AppendOrigin,
     partition: &dyn Display,
-) -> Result<BatchCheck, AppendRefusal> {
+) -> Result<BatchCheck, AppendRejection> {
     if matches!(origin, AppendOrigin::Replication | AppendOrigin::RaftLeader) {
         return Ok(BatchCheck::Append);
     }
@@ -107,7 +107,7 @@ fn check_sequence(
     entry: &ProducerEntry,
     batch: &ProducerBatch,
     partition: &dyn Display,
-) -> Result<(), AppendRefusal> {
+) -> Result<(), AppendRejection> {
     let first = batch.base_sequence;
     let (id, offset) = (batch.producer_id, batch.base_offset);
     if entry.producer_epoch == NO_EPOCH {
@@ -141,7 +141,7 @@ fn check_marker(
     batch: &ProducerBatch,
     marker: EndMarker,
     partition: &dyn Display,
-) -> Result<(), AppendRefusal> {
+) -> Result<(), AppendRejection> {
     let bumps = marker
         .transaction_version
         .is_some_and(|version| version >= 2);
@@ -170,7 +170,7 @@ fn stale_epoch(
     batch: &ProducerBatch,
     version: Option<i16>,
     partition: &dyn Display,
-) -> AppendRefusal {
+) -> AppendRejection {
     let bumps = version.is_some_and(|version| version >= 2);
     let relation = if bumps { "<=" } else { "<" };
     let message = format!(

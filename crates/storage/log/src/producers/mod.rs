@@ -10,7 +10,7 @@ use std::fmt::Display;
 
 use milena_base::{Offset, Plant, Timestamp, planted};
 
-pub(crate) use check::AppendRefusal;
+pub(crate) use check::AppendRejection;
 pub use check::{AppendOrigin, BatchCheck, EndMarker, ProducerBatch};
 pub use entry::{BATCHES_REMEMBERED, BatchMetadata, ProducerEntry};
 pub use snapshot::{format_snapshot, parse_snapshot};
@@ -91,7 +91,7 @@ impl ProducerState {
         batch: &ProducerBatch,
         origin: AppendOrigin,
         partition: &dyn Display,
-    ) -> Result<BatchCheck, AppendRefusal> {
+    ) -> Result<BatchCheck, AppendRejection> {
         match self.producers.get(&batch.producer_id) {
             Some(entry) => check::check(entry, batch, origin, partition),
             None => check::check(

@@ -18,7 +18,7 @@ use super::scan::{BatchView, Scan, SmallWindow, Step, read_batch};
 use super::{Segment, scan};
 
 /// Batches that one fetch brought. Followers fetch 1 MiB at a time.
-const TOGETHER_BYTES_MAX: u32 = 1 << 20;
+const FETCHED_BYTES_MAX: u32 = 1 << 20;
 
 impl Segment {
     /// The scan, if it begins with the batch that the index entry refers to.
@@ -34,7 +34,7 @@ impl Segment {
                 scan.go_to(entry.position);
                 return Ok(Some(scan));
             }
-            if batch.last_offset > named || batch.end() - entry.position > TOGETHER_BYTES_MAX {
+            if batch.last_offset > named || batch.end() - entry.position > FETCHED_BYTES_MAX {
                 break;
             }
         }

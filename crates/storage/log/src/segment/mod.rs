@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use milena_base::{Offset, Plant, Timestamp, planted};
-use milena_disk::{Disk, File, KeptFile, OpenMode, open_empty};
+use milena_disk::{Disk, File, CachedFile, OpenMode, open_empty};
 
 use crate::error::Fault;
 use crate::names::{CLEANED, DELETED, FileKind};
@@ -102,13 +102,13 @@ pub(crate) struct Segment {
     /// The last batch, if it was appended since the segment was opened: its base offset relative to `base` in the upper
     /// half, its position in the lower half. It is stored before `end`.
     last: AtomicU64,
-    log: KeptFile,
+    log: CachedFile,
     offsets: OffsetIndex,
-    offsets_file: KeptFile,
+    offsets_file: CachedFile,
     times: Mutex<TimeIndex>,
-    times_file: KeptFile,
+    times_file: CachedFile,
     txns_len: AtomicU32,
-    txns_file: KeptFile,
+    txns_file: CachedFile,
 }
 
 /// The value of [`Segment::last`] if the last batch is unknown.
@@ -133,13 +133,13 @@ impl Segment {
             is_preallocated: AtomicBool::new(false),
             end: AtomicU64::new(0),
             last: AtomicU64::new(NO_BATCH),
-            log: KeptFile::default(),
+            log: CachedFile::default(),
             offsets: OffsetIndex::of_len(lens.offset_index.unwrap_or(0)),
-            offsets_file: KeptFile::default(),
+            offsets_file: CachedFile::default(),
             times: Mutex::new(TimeIndex::of_len(lens.time_index.unwrap_or(0))),
-            times_file: KeptFile::default(),
+            times_file: CachedFile::default(),
             txns_len: AtomicU32::new(lens.txn_index as u32),
-            txns_file: KeptFile::default(),
+            txns_file: CachedFile::default(),
         };
         segment.set_end(next, lens.log as u32);
         segment
@@ -204,7 +204,7 @@ impl Segment {
         self.is_cleaned.store(false, Ordering::Release);
     }
 
-    fn kept(&self, kind: FileKind) -> &KeptFile {
+    fn kept(&self, kind: FileKind) -> &CachedFile {
         match kind {
             FileKind::OffsetIndex => &self.offsets_file,
             FileKind::TimeIndex => &self.times_file,
@@ -546,7 +546,7 @@ impl Segment {
         Ok([self.log_file()?, self.offsets_file()?, self.times_file()?])
     }
 
-    fn all_kept(&self) -> [&KeptFile; 4] {
+    fn all_kept(&self) -> [&CachedFile; 4] {
         FileKind::OF_SEGMENT.map(|kind| self.kept(kind))
     }
 
@@ -554,11 +554,11 @@ impl Segment {
     pub(crate) fn close_idle_files(&self) {
         self.all_kept()
             .into_iter()
-            .for_each(KeptFile::close_if_idle);
+            .for_each(CachedFile::close_if_idle);
     }
 
     pub(crate) fn close_files(&self) {
-        self.all_kept().into_iter().for_each(KeptFile::close);
+        self.all_kept().into_iter().for_each(CachedFile::close);
     }
 
     /// Makes the batches and the size of the log file durable.
@@ -582,11 +582,11 @@ impl Segment {
     pub(crate) fn close_synced_files(&self) {
         self.all_kept()
             .into_iter()
-            .for_each(KeptFile::close_if_synced);
+            .for_each(CachedFile::close_if_synced);
     }
 
     pub(crate) fn is_synced(&self) -> bool {
-        self.all_kept().into_iter().all(KeptFile::is_synced)
+        self.all_kept().into_iter().all(CachedFile::is_synced)
     }
 }
 

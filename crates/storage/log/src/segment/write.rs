@@ -54,7 +54,7 @@ pub(crate) struct Recovered {
 }
 
 /// The place where a recovery begins.
-struct Start {
+struct RecoveryStart {
     position: u32,
     /// The smallest offset that the next batch can have.
     next: Offset,
@@ -409,13 +409,13 @@ impl Segment {
     /// Keeps the index entries below `from`, up to the last one of the offset index. Returns the place from which the
     /// indexes have to be completed. The entries that stay are not written again. If the new entries are lost, the next
     /// recovery begins at the same place.
-    fn keep_indexes_below(&self, from: Offset, end: u32) -> io::Result<Start> {
+    fn keep_indexes_below(&self, from: Offset, end: u32) -> io::Result<RecoveryStart> {
         self.keep_txns_below(from)?;
         let (offsets, times) = (self.offsets_file()?, self.times_file()?);
         let Some((kept, batch)) = self.last_indexed_below(from, end)? else {
             self.offsets.reset_to(0, &*offsets)?;
             self.times().reset_to(0, &*times)?;
-            return Ok(Start {
+            return Ok(RecoveryStart {
                 position: 0,
                 next: self.base,
                 indexed_at: 0,
@@ -425,7 +425,7 @@ impl Segment {
         let next = batch.last_offset + 1;
         let behind = self.relative(next).unwrap_or(u32::MAX);
         self.times().keep_sound_below(behind, &*times)?;
-        Ok(Start {
+        Ok(RecoveryStart {
             position: batch.end(),
             next,
             indexed_at: batch.position,

@@ -106,15 +106,15 @@ impl Model {
     }
 }
 
-struct Pair {
+struct LogAndModel {
     fixture: LogFixture,
     log: Option<Log>,
     model: Model,
     prng: Prng,
 }
 
-impl Pair {
-    fn new(seed: u64) -> Pair {
+impl LogAndModel {
+    fn new(seed: u64) -> LogAndModel {
         let mut prng = Prng::new(seed);
         let fixture = LogFixture::simulated(
             &SimDisk::new(seed),
@@ -127,7 +127,7 @@ impl Pair {
             },
         );
         let log = fixture.open_new();
-        Pair {
+        LogAndModel {
             fixture,
             log: Some(log),
             model: Model::default(),
@@ -515,7 +515,7 @@ impl Pair {
 #[test]
 fn a_log_behaves_like_a_list_of_batches() {
     for_each_seed(40, |seed| {
-        let mut pair = Pair::new(seed);
+        let mut pair = LogAndModel::new(seed);
         for _ in 0..250 {
             pair.step();
             pair.compare();

@@ -32,7 +32,7 @@ use crate::Divergence;
 use session::Session;
 
 /// The interval at which throttled partitions are rechecked.
-const THROTTLED_LOOK: Duration = Duration::from_millis(100);
+const THROTTLE_RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state of a follower's log at the time of a fetch. The response is valid only for this state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ pub enum RequestOutcome {
     Responded {
         session_id: i32,
     },
-    Refused(ErrorCode),
+    Rejected(ErrorCode),
     /// There was no response.
     Lost,
 }
@@ -157,7 +157,7 @@ pub enum ActionOutcome {
     /// The action succeeded. `lag` is the number of records by which the follower trails the leader's high watermark.
     Done { lag: i64 },
     /// The batches were corrupt, or the log changed concurrently. Fetch again after a backoff.
-    Again,
+    Retry,
     /// The log accepts no more batches until the partition is followed again.
     Failed,
 }
@@ -371,7 +371,7 @@ impl Fetcher {
         // A replica that has caught up is never throttled, because it would fall out of the ISR.
         if log.throttled && progress.lag.is_none_or(|lag| lag > 0) {
             self.throttled.insert(id);
-            self.throttled_until = self.throttled_until.min(now + THROTTLED_LOOK);
+            self.throttled_until = self.throttled_until.min(now + THROTTLE_RECHECK_INTERVAL);
             self.session.forget(id);
             return;
         }
@@ -392,8 +392,8 @@ impl Fetcher {
         self.in_flight = false;
         match end {
             RequestOutcome::Responded { session_id } => self.session.on_response(session_id),
-            RequestOutcome::Refused(code) if is_session_error(code) => self.session.refused(code),
-            RequestOutcome::Refused(_) | RequestOutcome::Lost => {
+            RequestOutcome::Rejected(code) if is_session_error(code) => self.session.refused(code),
+            RequestOutcome::Rejected(_) | RequestOutcome::Lost => {
                 self.session.lost();
                 self.not_before = now + self.backoff;
             }
@@ -531,7 +531,7 @@ impl Fetcher {
                     FetchState::Fetching | FetchState::Failed => drop(self.dirty.insert(id)),
                 }
             }
-            ActionOutcome::Again => {
+            ActionOutcome::Retry => {
                 progress.may_differ = true; // The truncation to the high watermark may not have happened.
                 if let FetchState::Suspended(_) = progress.state {
                     progress.state = FetchState::Fetching;

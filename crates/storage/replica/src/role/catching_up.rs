@@ -15,13 +15,13 @@ use milena_base::{BrokerId, Instant, Now, reached};
 use super::{Leader, ReplicaProgress};
 
 /// One fetch brings the records up to the high watermark, and the next one shows that they have arrived.
-const FETCHES: u32 = 4;
+const WAIT_FETCHES: u32 = 4;
 /// The backoff after an unsuccessful wait for a follower, as a multiple of the wait's length.
-const PAUSES: u32 = 10;
+const BACKOFF_FACTOR: u32 = 10;
 /// The minimum wait. A shorter interval between two fetches is not a reliable measure of the follower.
 const WAIT_MIN: Duration = Duration::from_millis(20);
 /// The maximum wait is `replica.lag.time.max.ms` divided by this number.
-const LAG_PART: u32 = 8;
+const LAG_DIVISOR: u32 = 8;
 
 /// The follower for which the high watermark waits.
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +37,8 @@ impl ReplicaProgress {
     }
 
     fn wait_max(&self, lag_max: Duration) -> Duration {
-        let some_fetches = self.fetch_every * FETCHES;
-        some_fetches.max(WAIT_MIN).min(lag_max / LAG_PART)
+        let some_fetches = self.fetch_every * WAIT_FETCHES;
+        some_fetches.max(WAIT_MIN).min(lag_max / LAG_DIVISOR)
     }
 }
 
@@ -70,7 +70,7 @@ impl Leader {
             self.waits = None;
             if let Some(peer) = peer {
                 reached("a follower does not catch up while the high watermark waits for it");
-                peer.wait_not_before = now.mono + peer.wait_max(lag_max) * PAUSES;
+                peer.wait_not_before = now.mono + peer.wait_max(lag_max) * BACKOFF_FACTOR;
             }
         }
         let close = self.peers.iter().find(|(id, peer)| {

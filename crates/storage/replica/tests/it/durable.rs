@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use milena_base::{BrokerId, Epoch, Now, Offset};
 use milena_disk::{Op, SimDisk};
 use milena_log::{AppendOrigin, LogOptions};
-use milena_replica::{AppendRefused, Assignment, Partition};
+use milena_replica::{AppendFailure, Assignment, Partition};
 
 use crate::machine::{partition_on, records};
 
@@ -32,7 +32,7 @@ fn now() -> Now {
     Now::from_millis(0, 1_000_000)
 }
 
-fn append(partition: &Partition) -> Result<bool, AppendRefused> {
+fn append(partition: &Partition) -> Result<bool, AppendFailure> {
     let batch = records(2, 1_000_000).build();
     partition
         .append_as_leader(batch, true, AppendOrigin::Client, now())
@@ -62,8 +62,8 @@ fn no_record_is_committed_or_accepted_after_a_failed_fsync() {
     let partition = leading(&disk);
     append(&partition).unwrap();
     disk.fail(Op::Sync, ".log", ErrorKind::Other, 1);
-    assert!(matches!(append(&partition), Err(AppendRefused::Fault(_))));
+    assert!(matches!(append(&partition), Err(AppendFailure::Fault(_))));
     assert_eq!(partition.high_watermark(), Offset(2));
-    assert!(matches!(append(&partition), Err(AppendRefused::Fault(_))));
+    assert!(matches!(append(&partition), Err(AppendFailure::Fault(_))));
     assert_eq!(partition.high_watermark(), Offset(2));
 }

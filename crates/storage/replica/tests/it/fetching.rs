@@ -60,7 +60,7 @@ impl Machine {
             }
             "refused" => {
                 let code = ErrorCode::from_code(command.word(0)).unwrap();
-                self.fetcher.fetched(RequestOutcome::Refused(code), now);
+                self.fetcher.fetched(RequestOutcome::Rejected(code), now);
             }
             "lost" => self.fetcher.fetched(RequestOutcome::Lost, now),
             "told" => return self.partition_result(&command, now),
@@ -71,7 +71,7 @@ impl Machine {
                 },
                 now,
             ),
-            "again" => self.settled(&command, ActionOutcome::Again, now),
+            "again" => self.settled(&command, ActionOutcome::Retry, now),
             "failed" => self.settled(&command, ActionOutcome::Failed, now),
             "offset" => return self.offset(&command, now),
             "offsets_lost" => self.fetcher.on_offsets_done(false, now),

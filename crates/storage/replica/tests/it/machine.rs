@@ -15,8 +15,8 @@ use milena_records::{
 };
 use milena_replica::fetcher::FetchPosition;
 use milena_replica::{
-    AppendRefused, Assignment, Divergence, FetchNote, Isolation, IsrResult, IsrProposal,
-    LookedUpBy, Lookup, Offsets, Partition, PartitionRead, ReadFrom, ReadRefused,
+    AppendFailure, Assignment, Divergence, FollowerFetch, Isolation, IsrResult, IsrProposal,
+    LookupRequester, Lookup, Offsets, Partition, PartitionRead, ReadFrom, ReadFailure,
 };
 use milena_testkit::Command;
 
@@ -231,7 +231,7 @@ impl Machine {
     }
 
     fn fetch(&mut self, command: &Command) -> String {
-        let note = FetchNote {
+        let note = FollowerFetch {
             follower: BrokerId(command.get("from")),
             offset: Offset(command.get("offset")),
             log_start: Offset(command.find("log_start").unwrap_or(0)),
@@ -405,7 +405,7 @@ impl Machine {
         let epoch = command.find("epoch").unwrap_or(-1);
         match self
             .partition
-            .look_up(lookup, LookedUpBy::Consumer(isolation), epoch)
+            .look_up(lookup, LookupRequester::Consumer(isolation), epoch)
         {
             Ok(None) => "unknown".into(),
             Ok(Some(found)) => format!(
@@ -431,21 +431,21 @@ fn flag(what: &str, so: bool) -> String {
     if so { what.to_string() } else { String::new() }
 }
 
-fn done(result: Result<(), AppendRefused>) -> String {
+fn done(result: Result<(), AppendFailure>) -> String {
     result.map_or_else(code_of, |()| String::new())
 }
 
-fn code_of(refused: AppendRefused) -> String {
+fn code_of(refused: AppendFailure) -> String {
     match refused {
-        AppendRefused::Refused(code, _) => code.to_string(),
-        AppendRefused::Fault(fault) => unexpected(fault),
+        AppendFailure::Rejected(code, _) => code.to_string(),
+        AppendFailure::Fault(fault) => unexpected(fault),
     }
 }
 
-fn read_code(refused: ReadRefused) -> String {
+fn read_code(refused: ReadFailure) -> String {
     match refused {
-        ReadRefused::Code(code) => code.to_string(),
-        ReadRefused::Fault(fault) => unexpected(fault),
+        ReadFailure::Code(code) => code.to_string(),
+        ReadFailure::Fault(fault) => unexpected(fault),
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use milena_base::{BrokerId, Epoch, Now, Offset};
 use milena_log::{AppendOrigin, LogOptions};
 use milena_replica::{
-    Assignment, Isolation, Offsets, Partition, PartitionRead, ReadResult, ReadFrom, ReadRefused,
+    Assignment, Isolation, Offsets, Partition, PartitionRead, ReadResult, ReadFrom, ReadFailure,
 };
 
 use crate::machine::{partition, records};
@@ -127,8 +127,8 @@ fn read(partition: &Partition, offsets: Offsets) {
     };
     match partition.read(request) {
         Ok(ReadResult { slice, .. }) => assert!(slice.is_some(), "{offset} of {offsets:?}"),
-        Err(ReadRefused::Code(_)) => assert!(partition.reader().log_start() > offset),
-        Err(ReadRefused::Fault(fault)) => panic!("{fault:?}"),
+        Err(ReadFailure::Code(_)) => assert!(partition.reader().log_start() > offset),
+        Err(ReadFailure::Fault(fault)) => panic!("{fault:?}"),
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use milena_base::{BrokerId, Epoch, ErrorCode, Now};
 use milena_disk::{Op, SimDisk};
 use milena_log::{AppendOrigin, LogOptions};
-use milena_replica::{AppendRefused, Assignment, Partition};
+use milena_replica::{AppendFailure, Assignment, Partition};
 
 use crate::machine::{partition_on, records};
 
@@ -31,8 +31,8 @@ fn send(partition: &Partition, epoch: i16, sequence: i32, seconds: u64) -> Resul
     let now = Now::from_millis(seconds * 1000, 1_000);
     match partition.append_as_leader(batch, true, AppendOrigin::Client, now) {
         Ok(appended) => Ok(appended.first.0),
-        Err(AppendRefused::Refused(code, _)) => Err(code),
-        Err(AppendRefused::Fault(_)) => FULL,
+        Err(AppendFailure::Rejected(code, _)) => Err(code),
+        Err(AppendFailure::Fault(_)) => FULL,
     }
 }
 

@@ -17,8 +17,8 @@ use milena_replica::fetcher::{
     PartitionResult, RequestOutcome,
 };
 use milena_replica::{
-    Assignment, FetchNote, IsrResult, IsrProposal, Partition, PartitionRead, ReadResult, ReadFrom,
-    ReadRefused,
+    Assignment, FollowerFetch, IsrResult, IsrProposal, Partition, PartitionRead, ReadResult, ReadFrom,
+    ReadFailure,
 };
 use milena_testkit::for_each_seed;
 
@@ -264,7 +264,7 @@ impl World {
                     };
                     let settled = match done {
                         Ok(()) => ActionOutcome::Done { lag: 1 },
-                        Err(_) => ActionOutcome::Again,
+                        Err(_) => ActionOutcome::Retry,
                     };
                     fetcher.on_action_done(*id, *epoch, settled, now.mono);
                 }
@@ -492,7 +492,7 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                 last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
                 from: ReadFrom::Replica,
             };
-            let note = FetchNote {
+            let note = FollowerFetch {
                 follower: BrokerId(follower),
                 offset: position.offset,
                 log_start: position.log_start,
@@ -504,22 +504,22 @@ fn serve(leader: &Partition, follower: i32, order: &NextRequest, now: Now) -> Re
                     let bytes = slice.map(|slice| slice.read().unwrap());
                     Ok((result, bytes.unwrap_or_default()))
                 }
-                Err(ReadRefused::Code(code)) => Err(code),
-                Err(ReadRefused::Fault(fault)) => panic!("{fault}"),
+                Err(ReadFailure::Code(code)) => Err(code),
+                Err(ReadFailure::Fault(fault)) => panic!("{fault}"),
             })
         }
         NextRequest::Offsets(requested) => {
-            use milena_replica::{LookedUpBy, Lookup, fetcher::LeaderOffset};
+            use milena_replica::{LookupRequester, Lookup, fetcher::LeaderOffset};
             let results = requested.iter().map(|(_, epoch, which)| {
                 let lookup = match which {
                     LeaderOffset::End => Lookup::Latest,
                     LeaderOffset::Start => Lookup::Earliest,
                 };
-                let found = leader.look_up(lookup, LookedUpBy::Follower, epoch.0);
+                let found = leader.look_up(lookup, LookupRequester::Follower, epoch.0);
                 match found {
                     Ok(found) => Ok(found.unwrap().offset),
-                    Err(ReadRefused::Code(code)) => Err(code),
-                    Err(ReadRefused::Fault(fault)) => panic!("{fault}"),
+                    Err(ReadFailure::Code(code)) => Err(code),
+                    Err(ReadFailure::Fault(fault)) => panic!("{fault}"),
                 }
             });
             Reply::Offsets(results.collect())
@@ -572,7 +572,7 @@ fn take_fetch(
     let settled = if done {
         ActionOutcome::Done { lag: 1 }
     } else {
-        ActionOutcome::Again
+        ActionOutcome::Retry
     };
     fetcher.on_action_done(id(), epoch, settled, now.mono);
     cut

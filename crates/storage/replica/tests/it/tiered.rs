@@ -7,7 +7,7 @@ use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset, Timestamp};
 use milena_disk::SimDisk;
 use milena_log::{AppendOrigin, FoundOffset, Log, LogOptions, OpenHints, Tiering};
 use milena_replica::{
-    Assignment, Isolation, LookedUpBy, Lookup, Partition, PartitionRead, ReadFrom, ReadRefused,
+    Assignment, Isolation, LookupRequester, Lookup, Partition, PartitionRead, ReadFrom, ReadFailure,
     copy_some,
 };
 
@@ -85,12 +85,12 @@ fn a_consumer_is_sent_to_remote_storage_and_a_follower_gets_an_error() {
     let moved = read(3, ReadFrom::Replica);
     assert!(matches!(
         moved,
-        Err(ReadRefused::Code(ErrorCode::OffsetMovedToTieredStorage))
+        Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage))
     ));
     partition.delete_records(Offset(2)).unwrap();
     assert!(matches!(
         read(1, consumer),
-        Err(ReadRefused::Code(ErrorCode::OffsetOutOfRange))
+        Err(ReadFailure::Code(ErrorCode::OffsetOutOfRange))
     ));
 }
 
@@ -103,7 +103,7 @@ fn lookups_cover_both_tiers() {
             timestamp: Timestamp(timestamp),
             leader_epoch: None,
         });
-        let found = partition.look_up_with(lookup, LookedUpBy::Follower, -1, remote);
+        let found = partition.look_up_with(lookup, LookupRequester::Follower, -1, remote);
         found.unwrap().map(|found| found.offset.0)
     };
     assert_eq!(look_up(Lookup::Earliest, None), Some(0));

@@ -38,7 +38,7 @@ const INDEX_NAMES: [&str; 5] = [
 
 /// The place of a file in the `.indexes` object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct IndexPlace {
+pub(crate) struct IndexLocation {
     pub position: u32,
     pub size: u32,
     pub checksum: Option<u32>,
@@ -48,14 +48,14 @@ pub(crate) struct IndexPlace {
 pub(crate) struct Manifest {
     pub chunks: ChunkIndex,
     /// In the order of [`IndexKind`].
-    pub indexes: [Option<IndexPlace>; 5],
+    pub indexes: [Option<IndexLocation>; 5],
     pub is_compressed: bool,
     pub encryption: Option<WrappedKey>,
 }
 
 impl Manifest {
     pub fn to_json(&self, segment: &SegmentMetadata) -> io::Result<String> {
-        let place = |place: IndexPlace| json!({"position": place.position, "size": place.size});
+        let place = |place: IndexLocation| json!({"position": place.position, "size": place.size});
         let places = self.indexes.map(|it| it.map_or(Value::Null, place));
         let indexes: Map<_, _> = INDEX_NAMES
             .map(String::from)
@@ -164,7 +164,7 @@ fn parse_chunks(
     }
 }
 
-fn parse_indexes(json: &Value) -> Result<[Option<IndexPlace>; 5], Invalid> {
+fn parse_indexes(json: &Value) -> Result<[Option<IndexLocation>; 5], Invalid> {
     let checksums = &json["remoteLogSegmentMetadata"][CHECKSUMS];
     let mut places = [None; 5];
     let mut end = 0;
@@ -181,7 +181,7 @@ fn parse_indexes(json: &Value) -> Result<[Option<IndexPlace>; 5], Invalid> {
         }
         end += size;
         let checksum = checksums[at].as_u64().map(|checksum| checksum as u32);
-        places[at] = Some(IndexPlace {
+        places[at] = Some(IndexLocation {
             position,
             size,
             checksum,

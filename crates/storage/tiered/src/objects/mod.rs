@@ -12,7 +12,7 @@ pub use encryption::{KeyPairPem, KeyRing, KeyRingError};
 pub use keys::CustomField;
 pub(crate) use keys::{MANIFEST_SUFFIX, ObjectKeys, custom_metadata, partition_directory};
 pub use manifest::IndexKind;
-pub(crate) use manifest::{IndexPlace, MANIFEST_BYTES_MAX, Manifest};
+pub(crate) use manifest::{IndexLocation, MANIFEST_BYTES_MAX, Manifest};
 
 /// The largest chunk of records. A reader holds a whole chunk in memory if it is compressed or encrypted.
 pub const CHUNK_BYTES_MAX: u32 = 256 << 20;

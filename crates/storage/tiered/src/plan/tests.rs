@@ -231,8 +231,8 @@ fn lost_epochs_are_not_guessed_across_a_gap_or_between_two_histories() {
 }
 
 /// The log has epochs 0, 2 and 4. The other history diverges from it at offset 60.
-const OWN: [(i32, i64); 3] = [(0, 0), (2, 60), (4, 130)];
-const OTHER: [(i32, i64); 3] = [(0, 0), (1, 80), (3, 120)];
+const LOCAL_EPOCHS: [(i32, i64); 3] = [(0, 0), (2, 60), (4, 130)];
+const DIVERGED_EPOCHS: [(i32, i64); 3] = [(0, 0), (1, 80), (3, 120)];
 
 /// A remote log with overlaps, gaps, unfinished segments and two histories, and the ranges that really hold the log.
 fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
@@ -241,7 +241,7 @@ fn mixed() -> impl Strategy<Value = (RemoteLog, Vec<(u64, i64, i64)>)> {
         let (mut shard, mut valid) = (shard_of(&[]), Vec::new());
         for (id, (start, len, history, state)) in (0_u64..).zip(drawn) {
             let end = (start + len).min(199);
-            let of = local(0, 0, 200, if history == 0 { &OTHER } else { &OWN });
+            let of = local(0, 0, 200, if history == 0 { &DIVERGED_EPOCHS } else { &LOCAL_EPOCHS });
             let mut new = segment(id, start, end, &[]);
             new.broker.0 = i32::from(history == 0);
             new.epochs = segment_epochs(&of.epochs, Offset(start), Offset(end + 1));
@@ -267,9 +267,9 @@ proptest! {
     fn the_highest_remote_offset_ends_the_uploaded_prefix((remote, valid) in mixed(), from in 0..200_i64) {
         let is_uploaded = |offset: &i64| valid.iter().any(|(_, start, end)| (start..=end).contains(&offset));
         let expected = (from..).find(|offset| !is_uploaded(offset)).unwrap() - 1;
-        let highest = highest_remote(&remote, &local(0, from, 200, &OWN));
+        let highest = highest_remote(&remote, &local(0, from, 200, &LOCAL_EPOCHS));
         prop_assert_eq!(highest.map_or(from - 1, |highest| highest.0), expected);
-        let epochs = local(0, from, 200, &OWN).epochs;
+        let epochs = local(0, from, 200, &LOCAL_EPOCHS).epochs;
         prop_assert_eq!(remote.first_unknown(&epochs, Offset(from)..Offset(expected + 1)), None);
     }
 
@@ -280,7 +280,7 @@ proptest! {
         ms in prop::option::of(0..300_i64),
         bytes in prop::option::of(0..2500_u64),
     ) {
-        let log = local(log_start, log_start, 200, &OWN);
+        let log = local(log_start, log_start, 200, &LOCAL_EPOCHS);
         let expiry = expire(&remote, &log, 0, Retention { ms, bytes }, Timestamp(200));
         let from = expiry.log_start.0.0;
         let is_uploaded = |offset: &i64| valid.iter().any(|(_, start, end)| (start..=end).contains(&offset));

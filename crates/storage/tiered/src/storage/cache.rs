@@ -54,7 +54,7 @@ pub(super) enum Value {
 }
 
 #[derive(Clone)]
-pub(super) enum Found {
+pub(super) enum Lookup {
     Ready(Value),
     Loading(Arc<Signal<Outcome>>),
 }
@@ -70,7 +70,7 @@ enum Class {
 type Rank = (Class, Instant, u64);
 
 struct Entry {
-    found: Found,
+    found: Lookup,
     /// The end of an extent.
     end: u32,
     cost: usize,
@@ -92,7 +92,7 @@ pub(super) struct Download {
 pub(super) struct Effects {
     pub started: Vec<Download>,
     /// Large buffers take time to free.
-    pub evicted: Vec<Found>,
+    pub evicted: Vec<Lookup>,
     /// Whether downloads wait for a lease to expire. The caller then calls [`Cache::timer_fired`] later.
     pub needs_timer: bool,
 }
@@ -181,14 +181,14 @@ impl Cache {
     }
 
     /// A manifest or an index.
-    pub fn metadata(&mut self, key: Key) -> Option<Found> {
+    pub fn metadata(&mut self, key: Key) -> Option<Lookup> {
         let found = self.entries.get(&key)?.found.clone();
         self.rank(key, Class::Metadata, self.now);
         Some(found)
     }
 
     /// The extent that contains `position`, with its start. It is leased, because a reader is in it.
-    pub fn extent(&mut self, segment: SegmentKey, position: u32) -> Option<(u32, Found)> {
+    pub fn extent(&mut self, segment: SegmentKey, position: u32) -> Option<(u32, Lookup)> {
         let start = self.extent_at(segment, position)?.start;
         let key = (segment, Part::Records(start));
         self.rank(key, Class::Leased, self.now + LEASE);
@@ -212,12 +212,12 @@ impl Cache {
     }
 
     /// Queues a download that a reader waits for. Its key must not be in the cache.
-    pub fn request(&mut self, job: Job) -> Result<Found, RemoteError> {
+    pub fn request(&mut self, job: Job) -> Result<Lookup, RemoteError> {
         if self.queue.len() >= self.limits.queued_max {
             return Err(RemoteError::Busy);
         }
         let (key, cost, signal) = (job.key(), job.cost() + ENTRY_BYTES, Signal::new());
-        let found = Found::Loading(signal.clone());
+        let found = Lookup::Loading(signal.clone());
         let entry = Entry {
             found: found.clone(),
             end: job.end(),
@@ -237,7 +237,7 @@ impl Cache {
     }
 
     /// Starts a download that no reader waits for yet, if that leaves room for those that do.
-    pub fn request_ahead(&mut self, job: Job) -> Option<Found> {
+    pub fn request_ahead(&mut self, job: Job) -> Option<Lookup> {
         let needed = self.unevictable() + job.cost();
         let has_capacity = needed <= self.bytes_max / 4 * 3
             && self.queue.is_empty()
@@ -257,7 +257,7 @@ impl Cache {
             Value::Bytes(bytes) => bytes.len(),
         };
         entry.cost = size + ENTRY_BYTES;
-        entry.found = Found::Ready(value.clone());
+        entry.found = Lookup::Ready(value.clone());
         if let Part::Records(_) = download.key.1 {
             self.rank(download.key, Class::Leased, self.now + LEASE);
         } else {
@@ -289,7 +289,7 @@ impl Cache {
             return;
         };
         let key = (segment, Part::Records(extent.start));
-        let Found::Ready(Value::Bytes(bytes)) = &self.entries[&key].found else {
+        let Lookup::Ready(Value::Bytes(bytes)) = &self.entries[&key].found else {
             return;
         };
         let tail = &bytes[(position - extent.start) as usize..];
@@ -297,7 +297,7 @@ impl Cache {
             return;
         }
         let entry = Entry {
-            found: Found::Ready(Value::Bytes(Bytes::copy_from_slice(tail))),
+            found: Lookup::Ready(Value::Bytes(Bytes::copy_from_slice(tail))),
             end: extent.end,
             cost: tail.len() + ENTRY_BYTES,
             rank: None,
@@ -326,7 +326,7 @@ impl Cache {
         let entry = self
             .entries
             .get_mut(&(segment, Part::Records(extent.start)))?;
-        let Found::Ready(Value::Bytes(cached)) = &entry.found else {
+        let Lookup::Ready(Value::Bytes(cached)) = &entry.found else {
             return None;
         };
         if !cached.as_ptr_range().contains(&bytes.as_ptr()) {
@@ -451,7 +451,7 @@ impl Cache {
     /// Moves a complete entry to its new place in the order of eviction.
     fn rank(&mut self, key: Key, class: Class, time: Instant) {
         let entry = self.entries.get_mut(&key);
-        let Some(entry) = entry.filter(|entry| matches!(entry.found, Found::Ready(_))) else {
+        let Some(entry) = entry.filter(|entry| matches!(entry.found, Lookup::Ready(_))) else {
             return;
         };
         self.sequence += 1;

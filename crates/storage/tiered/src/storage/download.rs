@@ -9,11 +9,11 @@ use futures_util::FutureExt;
 use milena_records::crc32c;
 
 use super::cache::{
-    Cache, DELIVERED_LEASE, Download, Found, Key, Outcome, Part, SegmentKey, Value, segment_key,
+    Cache, DELIVERED_LEASE, Download, Lookup, Key, Outcome, Part, SegmentKey, Value, segment_key,
 };
 use super::{IndexKind, RemoteError, Shared};
 use crate::objects::{
-    DataKey, IndexPlace, Invalid, MANIFEST_BYTES_MAX, Manifest, ObjectKeys, WrappedKey,
+    DataKey, IndexLocation, Invalid, MANIFEST_BYTES_MAX, Manifest, ObjectKeys, WrappedKey,
     decompress_into, invalid,
 };
 use crate::store::{Store, lock};
@@ -32,7 +32,7 @@ pub(super) struct Layout {
 
 pub(super) enum Job {
     Manifest(Box<SegmentMetadata>),
-    Index(Arc<Layout>, IndexKind, IndexPlace),
+    Index(Arc<Layout>, IndexKind, IndexLocation),
     /// Bytes of the segment, at multiples of [`Layout::unit`].
     Records(Arc<Layout>, Range<u32>),
 }
@@ -103,7 +103,7 @@ impl Layout {
         Ok(records.into())
     }
 
-    fn decode_index(&self, place: IndexPlace, stored: Bytes) -> Result<Bytes, Invalid> {
+    fn decode_index(&self, place: IndexLocation, stored: Bytes) -> Result<Bytes, Invalid> {
         if place.checksum.is_some_and(|it| it != crc32c(&stored)) {
             return invalid("the checksum of an index is wrong");
         }
@@ -148,11 +148,11 @@ impl Job {
     }
 }
 
-impl Found {
+impl Lookup {
     pub async fn wait(self) -> Outcome {
         match self {
-            Found::Ready(value) => Ok(value),
-            Found::Loading(signal) => signal.wait().await,
+            Lookup::Ready(value) => Ok(value),
+            Lookup::Loading(signal) => signal.wait().await,
         }
     }
 }

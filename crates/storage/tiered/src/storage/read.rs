@@ -9,9 +9,9 @@ use milena_base::{Epoch, Offset, Timestamp};
 use milena_log::{FoundOffset, parse_time_index};
 use milena_records::{LOG_OVERHEAD_BYTES, Limits, batches};
 
-use super::cache::{Cache, DELIVERED_LEASE, Found, Part, SegmentKey, segment_key};
+use super::cache::{Cache, DELIVERED_LEASE, Lookup, Part, SegmentKey, segment_key};
 use super::download::{Job, Layout};
-use super::scan::{Place, Scan, Selected, Step};
+use super::scan::{BatchLocation, Scan, Selected, Step};
 use super::streams::Cursor;
 use super::{IndexKind, RecordRange, RemoteError, RemoteRecords, Shared};
 use crate::objects::{Invalid, ObjectKeys};
@@ -35,7 +35,7 @@ struct Read<'a> {
     shared: &'a Arc<Shared>,
     scan: Scan<'a>,
     key: SegmentKey,
-    place: Place,
+    place: BatchLocation,
     /// The bytes of the segment from the place on.
     held: Bytes,
     /// The size of the allocation that `held` keeps alive.
@@ -52,7 +52,7 @@ pub(super) async fn read(
     let (mut read, is_placed) = Read::begin(shared, segment, range);
     if !is_placed {
         let index = hint(shared.index(segment, IndexKind::Offset).await)?;
-        read.place = Place::from_index(segment, &index, range.offset);
+        read.place = BatchLocation::from_index(segment, &index, range.offset);
     }
     // Every round adds bytes or moves the place forward, except for the one return to the start.
     loop {
@@ -64,7 +64,7 @@ pub(super) async fn read(
                 if !read.place.is_hint() {
                     return Err(error);
                 }
-                (read.place, read.held) = (Place::start(segment), Bytes::new());
+                (read.place, read.held) = (BatchLocation::start(segment), Bytes::new());
             }
         }
     }
@@ -79,10 +79,10 @@ pub(super) fn read_cached(
     let (mut read, is_placed) = Read::begin(shared, segment, range);
     if !is_placed {
         let key = (read.key, Part::Index(IndexKind::Offset));
-        let Found::Ready(index) = shared.with_cache(|cache| cache.metadata(key))? else {
+        let Lookup::Ready(index) = shared.with_cache(|cache| cache.metadata(key))? else {
             return None;
         };
-        read.place = Place::from_index(segment, &index.into_bytes(), range.offset);
+        read.place = BatchLocation::from_index(segment, &index.into_bytes(), range.offset);
     }
     let mut needed = 0;
     // A few rounds cover a skipped batch and a large first one, and limit the time on a network thread.
@@ -123,9 +123,9 @@ impl<'a> Read<'a> {
         }
         let place = match &cursor {
             Some(cursor) if cursor.segment == key => {
-                Some(Place::at(cursor.returned.end, cursor.offset))
+                Some(BatchLocation::at(cursor.returned.end, cursor.offset))
             }
-            _ => (range.offset <= segment.start_offset).then(|| Place::start(segment)),
+            _ => (range.offset <= segment.start_offset).then(|| BatchLocation::start(segment)),
         };
         let batch_bytes_max = shared.settings.batch_bytes_max;
         let read = Read {
@@ -136,7 +136,7 @@ impl<'a> Read<'a> {
                 batch_bytes_max,
             },
             key,
-            place: place.unwrap_or(Place::start(segment)),
+            place: place.unwrap_or(BatchLocation::start(segment)),
             held: Bytes::new(),
             pinned: 0,
             streak: cursor.map_or(0, |cursor| cursor.streak),
@@ -179,7 +179,7 @@ impl<'a> Read<'a> {
         self.shared.with_cache(|cache| {
             while length < goal
                 && !is_shared(held_parts + extents.len(), length)
-                && let Some((start, Found::Ready(value))) = cache.extent(key, position)
+                && let Some((start, Lookup::Ready(value))) = cache.extent(key, position)
             {
                 let bytes = value.into_bytes();
                 let skip = (position - start) as usize;
@@ -228,7 +228,7 @@ impl<'a> Read<'a> {
         // The next batch's size comes along, so that each of a series of large batches takes one request.
         let needed = needed + LOG_OVERHEAD_BYTES;
         let mut extent = shared.with_cache(|cache| cache.extent(key, position));
-        if !matches!(extent, Some((_, Found::Ready(_)))) {
+        if !matches!(extent, Some((_, Lookup::Ready(_)))) {
             self.release_held();
         }
         if extent.is_none() {
@@ -277,7 +277,7 @@ impl<'a> Read<'a> {
         let window = ((streak / AHEAD_DIVISOR) as usize)
             .min(self.share())
             .min(AHEAD_BYTES_MAX);
-        let ahead = Ahead {
+        let ahead = ReadAhead {
             download_bytes_min: self
                 .download_bytes()
                 .max(window / 4)
@@ -332,7 +332,7 @@ fn request(
     key: SegmentKey,
     layout: Arc<Layout>,
     range: Range<u32>,
-) -> Result<(u32, Found), RemoteError> {
+) -> Result<(u32, Lookup), RemoteError> {
     if let Some(extent) = cache.extent(key, range.start) {
         return Ok(extent);
     }
@@ -340,13 +340,13 @@ fn request(
     Ok((range.start, cache.request(Job::Records(layout, range))?))
 }
 
-struct Ahead {
+struct ReadAhead {
     /// How far to read ahead.
     window: u32,
     download_bytes_min: u32,
 }
 
-impl Ahead {
+impl ReadAhead {
     fn start(
         &self,
         cache: &mut Cache,
@@ -370,8 +370,8 @@ impl Ahead {
     fn fill(&self, cache: &mut Cache, segment: &SegmentMetadata, range: Range<u32>) {
         let key = segment_key(segment);
         let layout = match cache.metadata((key, Part::Manifest)) {
-            Some(Found::Ready(layout)) => layout.into_layout(),
-            Some(Found::Loading(_)) => return,
+            Some(Lookup::Ready(layout)) => layout.into_layout(),
+            Some(Lookup::Loading(_)) => return,
             None => {
                 cache.request_ahead(Job::Manifest(Box::new(segment.clone())));
                 return;

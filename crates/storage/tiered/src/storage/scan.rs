@@ -16,7 +16,7 @@ use crate::objects::{Invalid, invalid};
 
 /// The place of the next batch in a segment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
+pub(super) struct BatchLocation {
     pub position: u32,
     /// No batch from here on starts below this offset.
     expected: Offset,
@@ -37,22 +37,22 @@ pub(super) struct Selected {
     pub next_offset: Option<Offset>,
 }
 
-impl Place {
-    pub fn at(position: u32, expected: Offset) -> Place {
-        Place {
+impl BatchLocation {
+    pub fn at(position: u32, expected: Offset) -> BatchLocation {
+        BatchLocation {
             position,
             expected,
             hint: None,
         }
     }
 
-    pub fn start(segment: &SegmentMetadata) -> Place {
-        Place::at(0, segment.start_offset)
+    pub fn start(segment: &SegmentMetadata) -> BatchLocation {
+        BatchLocation::at(0, segment.start_offset)
     }
 
     /// The place of an indexed batch that ends below `offset`. That batch is never returned, because nothing before it
     /// confirms its base offset.
-    pub fn from_index(segment: &SegmentMetadata, index: &[u8], offset: Offset) -> Place {
+    pub fn from_index(segment: &SegmentMetadata, index: &[u8], offset: Offset) -> BatchLocation {
         let entry = |bytes: &[u8; OFFSET_ENTRY_BYTES]| {
             let word = u64::from_be_bytes(*bytes);
             let offset = segment.start_offset.0.saturating_add((word >> 32) as i64);
@@ -62,13 +62,13 @@ impl Place {
         let below = entries.partition_point(|bytes| entry(bytes).0 < offset);
         match entries[..below].last().map(entry) {
             Some((hint, position)) if hint < offset && 0 < position && position < segment.size => {
-                Place {
+                BatchLocation {
                     position,
                     expected: segment.start_offset,
                     hint: Some(hint),
                 }
             }
-            _ => Place::start(segment),
+            _ => BatchLocation::start(segment),
         }
     }
 
@@ -90,7 +90,7 @@ enum Next {
 
 impl Scan<'_> {
     /// Selects batches from `bytes`, which start at `place`. The place moves past the batches that are skipped.
-    pub fn select(&self, place: &mut Place, bytes: &Bytes) -> Result<Step, Invalid> {
+    pub fn select(&self, place: &mut BatchLocation, bytes: &Bytes) -> Result<Step, Invalid> {
         let (base, mut at) = (place.position, *place);
         let mut next_offset = None;
         while at.position < self.segment.size {
@@ -106,7 +106,7 @@ impl Scan<'_> {
                 Ok(Next::Need(bytes)) => return Ok(Step::Need(bytes)),
                 Err(reason) => return Err(reason),
             };
-            let after = Place::at(at.position + size, header.next_offset());
+            let after = BatchLocation::at(at.position + size, header.next_offset());
             if header.last_offset() < self.range.offset {
                 *place = after;
             } else if header.base_offset() >= self.range.bound
@@ -126,7 +126,7 @@ impl Scan<'_> {
         prefix(rest).is_some_and(|(_, size)| selected + size > self.range.bytes_max as usize)
     }
 
-    fn next(&self, at: &Place, bytes: &Bytes) -> Result<Next, Invalid> {
+    fn next(&self, at: &BatchLocation, bytes: &Bytes) -> Result<Next, Invalid> {
         let (position, left) = (at.position, (self.segment.size - at.position) as usize);
         let wrong = |reason: &str| invalid(format!("the batch at position {position} {reason}"));
         let size = prefix(bytes).map_or(LOG_OVERHEAD_BYTES, |(_, size)| size);

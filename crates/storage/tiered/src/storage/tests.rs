@@ -20,7 +20,7 @@ use crate::{SegmentId, SegmentState};
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
-struct Rig {
+struct Fixture {
     runtime: Arc<SimRuntime>,
     store: SimStore,
     storage: RemoteStorage,
@@ -126,13 +126,13 @@ fn from(offset: i64, bytes_max: usize) -> RecordRange {
     }
 }
 
-impl Rig {
-    fn new(settings: StorageSettings) -> Rig {
+impl Fixture {
+    fn new(settings: StorageSettings) -> Fixture {
         let runtime = SimRuntime::new(1, Now::default());
         let store = SimStore::new(2, runtime.clone());
         let storage = RemoteStorage::new(Arc::new(store.clone()), runtime.clone(), settings);
         storage.gate().open_for_command();
-        Rig {
+        Fixture {
             runtime,
             store,
             storage,
@@ -219,7 +219,7 @@ impl Rig {
 #[test]
 fn every_offset_timestamp_and_index_is_read_back_in_every_format() {
     for mode in 0..4 {
-        let mut rig = Rig::new(settings(mode, KIB));
+        let mut rig = Fixture::new(settings(mode, KIB));
         let sample = sample(0, 100, 20, 700);
         assert_eq!(rig.upload(&sample), Ok(None));
         let all: Vec<_> = batches(sample.records.clone()).flatten().collect();
@@ -287,7 +287,7 @@ fn objects_of_the_real_plugin_are_read() {
         serde_json::from_str(include_str!("../../testdata/plugin-1.0.0.json")).unwrap();
     for mode in 0..4 {
         let key_prefix = format!("m{mode}/");
-        let rig = Rig::new(StorageSettings {
+        let rig = Fixture::new(StorageSettings {
             key_prefix,
             ..settings(2, MIB)
         });
@@ -317,7 +317,7 @@ fn a_reader_that_stops_anywhere_downloads_at_most_a_tenth_more() {
         .map(|at| sample(0, at * 1000, 500, 16 * KIB))
         .collect();
     for until in [2 * MIB, 13 * MIB, 23 * MIB, usize::MAX] {
-        let rig = Rig::new(settings(0, MIB));
+        let rig = Fixture::new(settings(0, MIB));
         let ratio = rig.amplification(&[&log], 1, until);
         assert!((1.0..=1.1).contains(&ratio), "{until}: {ratio}");
     }
@@ -328,7 +328,7 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
     let log: Vec<_> = (0..5)
         .map(|at| sample(0, at * 1000, 500, 16 * KIB))
         .collect();
-    let rig = Rig::new(settings(0, MIB));
+    let rig = Fixture::new(settings(0, MIB));
     log.iter().for_each(|it| drop(rig.upload(it).unwrap()));
     rig.runtime
         .run(rig.consume(&log, MIB, 4 * log[0].records.len()))
@@ -344,7 +344,7 @@ fn a_long_read_is_served_from_the_cache_across_segments() {
 #[test]
 fn a_sequential_reader_leaves_no_leases_behind() {
     let log = [sample(0, 0, 400, 16 * KIB)];
-    let rig = Rig::new(StorageSettings {
+    let rig = Fixture::new(StorageSettings {
         cache_bytes: 2 * MIB,
         ..settings(0, MIB)
     });
@@ -363,7 +363,7 @@ fn a_sequential_reader_leaves_no_leases_behind() {
 #[test]
 fn ten_readers_share_their_downloads() {
     let log = [sample(0, 0, 1000, 16 * KIB)];
-    let ratio = Rig::new(settings(0, MIB)).amplification(&[&log[..]; 10], 1, usize::MAX);
+    let ratio = Fixture::new(settings(0, MIB)).amplification(&[&log[..]; 10], 1, usize::MAX);
     assert!(ratio <= 1.1, "{ratio}");
 }
 
@@ -375,7 +375,7 @@ fn two_hundred_partitions_are_read_at_once_even_if_the_cache_is_too_small() {
     let logs: Vec<&[Sample]> = logs.iter().map(|log| &log[..]).collect();
     // In the last case, only a few chunks fit into the cache.
     for (mode, cache_bytes) in [(0, 64 * MIB), (0, 2 * MIB), (1, 2 * MIB)] {
-        let rig = Rig::new(StorageSettings {
+        let rig = Fixture::new(StorageSettings {
             cache_bytes,
             ..settings(mode, 256 * KIB)
         });
@@ -393,7 +393,7 @@ fn two_hundred_partitions_are_read_at_once_even_if_the_cache_is_too_small() {
 
 #[test]
 fn readers_take_turns_if_their_chunks_do_not_fit_into_the_cache() {
-    let rig = Rig::new(StorageSettings {
+    let rig = Fixture::new(StorageSettings {
         cache_bytes: 2 * MIB,
         ..settings(1, 256 * KIB)
     });
@@ -428,7 +428,7 @@ fn readers_take_turns_if_their_chunks_do_not_fit_into_the_cache() {
 #[test]
 fn batches_and_chunks_larger_than_the_cache_are_read() {
     for mode in [0, 1] {
-        let rig = Rig::new(StorageSettings {
+        let rig = Fixture::new(StorageSettings {
             cache_bytes: 256 * KIB,
             ..settings(mode, 512 * KIB)
         });
@@ -441,7 +441,7 @@ fn batches_and_chunks_larger_than_the_cache_are_read() {
 
 #[test]
 fn a_slow_download_completes_after_its_reader_has_left() {
-    let rig = Rig::new(settings(0, MIB));
+    let rig = Fixture::new(settings(0, MIB));
     let sample = sample(0, 0, 10, KIB);
     rig.upload(&sample).unwrap();
     rig.set_latency(700);
@@ -460,7 +460,7 @@ fn a_slow_download_completes_after_its_reader_has_left() {
 #[test]
 fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
     for mode in [0, 1] {
-        let mut rig = Rig::new(settings(mode, KIB));
+        let mut rig = Fixture::new(settings(mode, KIB));
         let sample = sample(0, 4, 4, 20);
         rig.upload(&sample).unwrap();
         let (fresh, last) = (settings(mode, KIB), sample.records.len() / 4 * 3);
@@ -492,7 +492,7 @@ fn a_damaged_object_gives_an_error_or_the_right_records_and_is_not_cached() {
 
 #[test]
 fn a_wrong_offset_index_is_only_a_hint() {
-    let rig = Rig::new(settings(0, MIB));
+    let rig = Fixture::new(settings(0, MIB));
     let mut sample = sample(0, 0, 4, 100);
     let batch = sample.records.len() / 4;
     sample.files.offset_index = [1, 2 * batch as u32, 3, 7]
@@ -508,7 +508,7 @@ fn a_wrong_offset_index_is_only_a_hint() {
 
 #[test]
 fn a_damaged_transaction_index_is_an_error() {
-    let mut rig = Rig::new(settings(0, MIB));
+    let mut rig = Fixture::new(settings(0, MIB));
     let mut sample = sample(0, 0, 4, 100);
     sample.segment.is_txn_index_empty = false;
     sample.files.txn_index = Some(
@@ -541,7 +541,7 @@ fn an_interrupted_upload_is_deleted_completely() {
     let mut sample = sample(0, 0, 4, KIB);
     sample.segment.state = SegmentState::DeleteStarted;
     for steps in 0..12 {
-        let rig = Rig::new(settings(1, KIB));
+        let rig = Fixture::new(settings(1, KIB));
         rig.set_latency(10);
         let mut upload = Box::pin(rig.storage.upload(&sample.segment, sample.files.clone()));
         for _ in 0..steps {
@@ -558,7 +558,7 @@ fn an_interrupted_upload_is_deleted_completely() {
 
 #[test]
 fn a_truncated_log_is_not_uploaded() {
-    let rig = Rig::new(settings(0, MIB));
+    let rig = Fixture::new(settings(0, MIB));
     let mut sample = sample(0, 0, 4, KIB);
     let records = &sample.files.records;
     let earlier = sample.generation.current().wrapping_sub(1);
@@ -581,7 +581,7 @@ fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed
         custom_metadata_bytes_max,
         ..settings(0, MIB)
     };
-    let mut rig = Rig::new(with("old/", 5));
+    let mut rig = Fixture::new(with("old/", 5));
     let mut sample = sample(0, 0, 4, KIB);
     assert!(
         rig.upload(&sample)
@@ -606,7 +606,7 @@ fn custom_metadata_is_limited_and_locates_a_segment_after_the_prefix_has_changed
 #[test]
 fn uploads_share_the_rate_limit() {
     let upload_bytes_per_second = NonZeroU64::new(10 * KIB as u64);
-    let rig = Rig::new(StorageSettings {
+    let rig = Fixture::new(StorageSettings {
         upload_bytes_per_second,
         ..settings(0, MIB)
     });
@@ -622,7 +622,7 @@ fn uploads_share_the_rate_limit() {
 
 #[test]
 fn health_follows_an_outage_and_a_read_only_probe_writes_nothing() {
-    let rig = Rig::new(settings(0, MIB));
+    let rig = Fixture::new(settings(0, MIB));
     rig.store.set_faults(SimFaults {
         is_down: true,
         ..SimFaults::default()
@@ -658,7 +658,7 @@ fn a_blob_is_read_back_and_any_damage_is_detected() {
         Ok(bytes)
     }
     for (mode, length) in [(0, 0), (0, 100), (0, 5 * MIB), (2, 2 * MIB + 1)] {
-        let rig = Rig::new(settings(mode, MIB));
+        let rig = Fixture::new(settings(mode, MIB));
         let mut bytes = vec![0; length];
         rig.runtime.fill_random(&mut bytes);
         let mut writer = rig.runtime.run(rig.storage.write_blob("blob")).unwrap();

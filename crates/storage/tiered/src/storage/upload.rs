@@ -13,7 +13,7 @@ use super::cache::segment_key;
 use super::verify::Verifier;
 use super::{CompressionMode, RemoteError, Shared};
 use crate::objects::{
-    ChunkIndex, DataKey, IndexPlace, Manifest, ObjectKeys, SEAL_BYTES, WrappedKey, compress,
+    ChunkIndex, DataKey, IndexLocation, Manifest, ObjectKeys, SEAL_BYTES, WrappedKey, compress,
     custom_metadata,
 };
 use crate::store::{Store, Upload, lock};
@@ -166,7 +166,7 @@ impl Encoder<'_> {
         }
     }
 
-    fn join_indexes(&self, files: &ClosedSegment) -> (Vec<u8>, [Option<IndexPlace>; 5]) {
+    fn join_indexes(&self, files: &ClosedSegment) -> (Vec<u8>, [Option<IndexLocation>; 5]) {
         let mut joined = Vec::new();
         let files = [
             Some(&files.offset_index),
@@ -179,7 +179,7 @@ impl Encoder<'_> {
             let stored = self.seal(file?.to_vec());
             let position = joined.len() as u32;
             joined.extend_from_slice(&stored);
-            Some(IndexPlace {
+            Some(IndexLocation {
                 position,
                 size: stored.len() as u32,
                 checksum: Some(crc32c(&stored)),

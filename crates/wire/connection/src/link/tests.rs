@@ -49,12 +49,12 @@ fn versions(apis: &[(ApiKey, i16)]) -> ApiVersionsResponse {
 }
 
 /// A link with its peer's side of the wire.
-struct Talk(Link<u32>);
+struct Harness(Link<u32>);
 
-impl Talk {
+impl Harness {
     /// A connected link whose peer supports these versions.
-    fn open(apis: &[(ApiKey, i16)]) -> Talk {
-        let mut talk = Talk(Link::new(options(), None));
+    fn open(apis: &[(ApiKey, i16)]) -> Harness {
+        let mut talk = Harness(Link::new(options(), None));
         talk.0.connected(at(0));
         let header = talk.next_header();
         assert_eq!(header.request_api_key, ApiKey::ApiVersions.code());
@@ -117,7 +117,7 @@ fn frame<M: Message>(to: &RequestHeader, body: &M) -> Vec<u8> {
 
 #[test]
 fn a_call_connects_negotiates_versions_and_gets_its_response() {
-    let mut talk = Talk(Link::new(options(), None));
+    let mut talk = Harness(Link::new(options(), None));
     assert_eq!(talk.poll_actions(at(0)), [""; 0]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     assert_eq!(talk.poll_actions(at(0)), ["connect"]);
@@ -133,7 +133,7 @@ fn a_call_connects_negotiates_versions_and_gets_its_response() {
 
 #[test]
 fn api_versions_is_retried_in_the_version_of_an_older_peer() {
-    let mut talk = Talk(Link::new(options(), None));
+    let mut talk = Harness(Link::new(options(), None));
     talk.0.connected(at(0));
     let mut header = talk.next_header();
     assert_eq!(header.request_api_version, 4);
@@ -156,7 +156,7 @@ fn api_versions_is_retried_in_the_version_of_an_older_peer() {
 
 #[test]
 fn an_out_of_order_response_closes_the_connection() {
-    let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
+    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
     let (_first, second) = (talk.next_header(), talk.next_header());
@@ -171,7 +171,7 @@ fn an_out_of_order_response_closes_the_connection() {
 
 #[test]
 fn a_request_timeout_closes_the_connection() {
-    let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
+    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(5)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
     assert_eq!(talk.0.deadline(), at(5));
@@ -186,7 +186,7 @@ fn a_request_timeout_closes_the_connection() {
 
 #[test]
 fn an_unsent_call_times_out_without_closing_the_connection() {
-    let mut talk = Talk(Link::new(options(), None));
+    let mut talk = Harness(Link::new(options(), None));
     talk.0.call(heartbeat(1, at(7)), at(5));
     talk.0.call(heartbeat(2, at(9)), at(5));
     assert_eq!(talk.poll_actions(at(6)), ["connect"]);
@@ -196,7 +196,7 @@ fn an_unsent_call_times_out_without_closing_the_connection() {
 
 #[test]
 fn a_full_queue_rejects_calls() {
-    let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
+    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     for number in 1..=4 {
         talk.0.call(heartbeat(number, at(30)), at(0));
     }
@@ -209,7 +209,7 @@ fn a_full_queue_rejects_calls() {
 
 #[test]
 fn a_produce_without_a_response_can_be_between_two_calls() {
-    let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
+    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4), (ApiKey::Produce, 9)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     let produce = ProduceRequest::default();
     let sent = talk.0.send(&produce, i16::MAX, at(30), None, at(0));
@@ -224,7 +224,7 @@ fn a_produce_without_a_response_can_be_between_two_calls() {
 
 #[test]
 fn frames_may_arrive_in_any_fragments() {
-    let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
+    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     talk.0.call(heartbeat(2, at(30)), at(0));
     let header = [talk.next_header(), talk.next_header()];
@@ -240,18 +240,18 @@ fn frames_may_arrive_in_any_fragments() {
 
 #[test]
 fn an_unsupported_request_is_not_sent() {
-    let mut talk = Talk::open(&[(ApiKey::Metadata, 12)]);
+    let mut talk = Harness::open(&[(ApiKey::Metadata, 12)]);
     talk.0.call(heartbeat(1, at(30)), at(0));
     assert_eq!(talk.poll_actions(at(0)), ["1 UnsupportedVersion"]);
     let metadata = MetadataRequest::default();
     let sent = talk.0.send(&metadata, 11, at(30), Some(2), at(0));
-    assert!(matches!(sent, Err(NotSent::Unsupported)), "12 is too high");
+    assert!(matches!(sent, Err(SendError::Unsupported)), "12 is too high");
     assert!(talk.request().is_none());
 }
 
 #[test]
 fn the_backoff_doubles_until_a_connection_is_open() {
-    let mut talk = Talk(Link::new(options(), None));
+    let mut talk = Harness(Link::new(options(), None));
     let mut now = 0;
     for pause in [1, 2, 4, 4] {
         talk.0.call(heartbeat(1, at(100)), at(now));
@@ -275,7 +275,7 @@ fn the_backoff_doubles_until_a_connection_is_open() {
 
 #[test]
 fn an_idle_connection_is_closed() {
-    let mut talk = Talk::open(&[(ApiKey::Heartbeat, 4)]);
+    let mut talk = Harness::open(&[(ApiKey::Heartbeat, 4)]);
     talk.0.call(heartbeat(1, at(300)), at(5));
     let header = talk.next_header();
     assert_eq!(talk.poll_actions(at(200)), [""; 0], "an answer is awaited");
@@ -308,7 +308,7 @@ impl Login for Colour {
     }
 }
 
-impl Talk {
+impl Harness {
     /// The peer's part of the exchange.
     fn lets_in(&mut self, now: Instant) {
         let header = self.next_header();
@@ -329,8 +329,8 @@ impl Talk {
         }
     }
 
-    fn with_login() -> Talk {
-        let mut talk = Talk(Link::new(options(), Some(Box::new(Colour))));
+    fn with_login() -> Harness {
+        let mut talk = Harness(Link::new(options(), Some(Box::new(Colour))));
         talk.0.call(heartbeat(1, at(30)), at(0));
         talk.0.connected(at(0));
         let header = talk.next_header();
@@ -342,7 +342,7 @@ impl Talk {
 
 #[test]
 fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
-    let mut talk = Talk::with_login();
+    let mut talk = Harness::with_login();
     assert_eq!(talk.poll_actions(at(0)), [""; 0]);
     talk.lets_in(at(0));
     assert_eq!(talk.poll_actions(at(0)), ["opened"]);
@@ -366,7 +366,7 @@ fn authentication_precedes_the_first_call_and_repeats_before_expiry() {
 
 #[test]
 fn a_rejected_login_closes_the_connection_with_its_reason() {
-    let mut talk = Talk::with_login();
+    let mut talk = Harness::with_login();
     let header = talk.next_header();
     let refusal = SaslHandshakeResponse {
         error_code: ErrorCode::UnsupportedSaslMechanism.code(),
@@ -399,7 +399,7 @@ impl Login for Ticket {
 #[test]
 fn a_login_that_waits_for_external_work_times_out() {
     let begun = || {
-        let mut talk = Talk(Link::new(options(), Some(Box::new(Ticket))));
+        let mut talk = Harness(Link::new(options(), Some(Box::new(Ticket))));
         talk.0.connected(at(0));
         let header = talk.next_header();
         let apis = [(ApiKey::SaslAuthenticate, 2)];

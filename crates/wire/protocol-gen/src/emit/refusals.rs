@@ -9,7 +9,7 @@ use crate::names;
 
 const CODE: &str = "ErrorCode";
 /// The fields that identify an entry's topic, partition, group and so on. An error response copies them.
-const NAMING: &[&str] = &[
+const IDENTIFYING_FIELDS: &[&str] = &[
     "Name",
     "Topic",
     "TopicName",
@@ -24,7 +24,7 @@ const NAMING: &[&str] = &[
     "PartitionIndex",
 ];
 
-/// Generates `Refuse` for each request whose response has one of the two forms.
+/// Generates `ErrorResponse` for each request whose response has one of the two forms.
 pub fn requests(out: &mut String, messages: &[Message]) {
     let mut table = String::new();
     for request in messages.iter().filter(|m| m.kind == Kind::Request) {
@@ -38,7 +38,7 @@ pub fn requests(out: &mut String, messages: &[Message]) {
         line(
             out,
             format_args!(
-                "#[allow(unused_variables, clippy::all)] impl Refuse for {api}Request {{ fn refusal(&self, error: ErrorCode) -> {api}Response {{ let error_code = error.code(); let q = self; {refusal} }} }}"
+                "#[allow(unused_variables, clippy::all)] impl ErrorResponse for {api}Request {{ fn refusal(&self, error: ErrorCode) -> {api}Response {{ let error_code = error.code(); let q = self; {refusal} }} }}"
             ),
         );
         table += &format!("crate::arbitrary::Refusal::of::<{api}Request>(),\n");
@@ -87,7 +87,7 @@ fn entry(request: &Message, q: &Type, response: &Message, r: &Struct) -> Option<
         Type::Struct(name) => Some(request.find(name)),
         _ => None,
     };
-    let fits = |f: &&Field| NAMING.contains(&&*f.name) && (q.is_some() || f.ty == *scalar);
+    let fits = |f: &&Field| IDENTIFYING_FIELDS.contains(&&*f.name) && (q.is_some() || f.ty == *scalar);
     for field in r.fields.iter().filter(fits) {
         let of = match q {
             Some(q) => {
@@ -155,7 +155,7 @@ pub fn emit_failable(out: &mut String, message: &Message, s: &Struct) {
         return;
     }
     let body = if s.fields.iter().any(|field| field.name == CODE) {
-        let naming = s.fields.iter().filter(|f| NAMING.contains(&&*f.name));
+        let naming = s.fields.iter().filter(|f| IDENTIFYING_FIELDS.contains(&&*f.name));
         let kept = naming.map(|f| format!("{0}: self.{0}, ", names::field(&f.name)));
         let kept: String = kept.collect();
         format!("Self {{ {kept}error_code: error.code(), ..Default::default() }}")

@@ -6,7 +6,7 @@ use std::ops::Range;
 /// How much a streaming codec decompresses at a time.
 const WINDOW_BYTES: usize = 64 * 1024;
 /// A buffer that an unusually large block has grown beyond this size is freed.
-const KEPT_BYTES_MAX: usize = 1024 * 1024;
+const CACHED_BYTES_MAX: usize = 1024 * 1024;
 
 thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
@@ -40,7 +40,7 @@ impl Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if self.0.len() <= KEPT_BYTES_MAX {
+        if self.0.len() <= CACHED_BYTES_MAX {
             // This fails only while the thread exits, and then the buffer is simply freed.
             let _ = SPARE.try_with(|spare| spare.set(std::mem::take(&mut self.0)));
         }

@@ -21,7 +21,7 @@ const RATIO_MAX: usize = 255;
 /// At this level, Kafka uses the fast compressor.
 const FAST_LEVEL: i32 = 9;
 
-pub(super) struct Unlz4<'a> {
+pub(super) struct Lz4Decoder<'a> {
     rest: &'a [u8],
     block_bytes_max: usize,
     block_checksums: bool,
@@ -35,9 +35,9 @@ pub(super) struct Unlz4<'a> {
     end_mark: Option<u32>,
 }
 
-impl<'a> Unlz4<'a> {
-    pub(super) fn new(compressed: &'a [u8]) -> io::Result<Unlz4<'a>> {
-        let (reader, is_intact) = Unlz4::open(compressed)?;
+impl<'a> Lz4Decoder<'a> {
+    pub(super) fn new(compressed: &'a [u8]) -> io::Result<Lz4Decoder<'a>> {
+        let (reader, is_intact) = Lz4Decoder::open(compressed)?;
         if is_intact {
             Ok(reader)
         } else {
@@ -46,12 +46,12 @@ impl<'a> Unlz4<'a> {
     }
 
     /// Opens a frame without verifying the header checksum.
-    pub(super) fn with_any_head(compressed: &'a [u8]) -> io::Result<Unlz4<'a>> {
-        Unlz4::open(compressed).map(|(reader, _)| reader)
+    pub(super) fn with_any_head(compressed: &'a [u8]) -> io::Result<Lz4Decoder<'a>> {
+        Lz4Decoder::open(compressed).map(|(reader, _)| reader)
     }
 
-    fn open(compressed: &'a [u8]) -> io::Result<(Unlz4<'a>, bool)> {
-        let mut reader = Unlz4 {
+    fn open(compressed: &'a [u8]) -> io::Result<(Lz4Decoder<'a>, bool)> {
+        let mut reader = Lz4Decoder {
             rest: compressed,
             block_bytes_max: 0,
             block_checksums: false,
@@ -179,14 +179,14 @@ pub(crate) fn use_old_checksum(frame: &mut [u8]) {
     frame[6] = (xxh32(&frame[..6], 0) >> 8) as u8;
 }
 
-pub(crate) struct Lz4 {
+pub(crate) struct Lz4Encoder {
     out: Vec<u8>,
     pending: Vec<u8>,
     mode: CompressionMode,
 }
 
-impl Lz4 {
-    pub(super) fn new(level: i32, mut out: Vec<u8>) -> Lz4 {
+impl Lz4Encoder {
+    pub(super) fn new(level: i32, mut out: Vec<u8>) -> Lz4Encoder {
         let descriptor = [FLAGS, BLOCK_BYTES_CODE << 4];
         out.extend_from_slice(&MAGIC.to_le_bytes());
         out.extend_from_slice(&descriptor);
@@ -195,7 +195,7 @@ impl Lz4 {
             FAST_LEVEL => CompressionMode::DEFAULT,
             level => CompressionMode::HIGHCOMPRESSION(level),
         };
-        Lz4 {
+        Lz4Encoder {
             out,
             pending: Vec::with_capacity(BLOCK_BYTES),
             mode,

@@ -126,9 +126,9 @@ pub struct Decoder<'a> {
 enum DecoderKind<'a> {
     None(&'a [u8]),
     Gzip(Box<gzip::Gunzip<'a>>),
-    Snappy(snappy::Unsnap<'a>),
-    Lz4(lz4::Unlz4<'a>),
-    Zstd(zstd::Unzstd<'a>),
+    Snappy(snappy::SnappyDecoder<'a>),
+    Lz4(lz4::Lz4Decoder<'a>),
+    Zstd(zstd::ZstdDecoder<'a>),
 }
 
 impl<'a> Decoder<'a> {
@@ -137,9 +137,9 @@ impl<'a> Decoder<'a> {
         Ok(Decoder::of_kind(match compression {
             Compression::None => DecoderKind::None(compressed),
             Compression::Gzip => DecoderKind::Gzip(Box::new(gzip::Gunzip::new(compressed))),
-            Compression::Snappy => DecoderKind::Snappy(snappy::Unsnap::new(compressed)?),
-            Compression::Lz4 => DecoderKind::Lz4(lz4::Unlz4::new(compressed)?),
-            Compression::Zstd => DecoderKind::Zstd(zstd::Unzstd::new(compressed)),
+            Compression::Snappy => DecoderKind::Snappy(snappy::SnappyDecoder::new(compressed)?),
+            Compression::Lz4 => DecoderKind::Lz4(lz4::Lz4Decoder::new(compressed)?),
+            Compression::Zstd => DecoderKind::Zstd(zstd::ZstdDecoder::new(compressed)),
         }))
     }
 
@@ -174,7 +174,7 @@ impl<'a> Decoder<'a> {
     ) -> io::Result<Decoder<'a>> {
         match (compression, magic) {
             (Compression::Lz4, 0) => Ok(Decoder::of_kind(DecoderKind::Lz4(
-                lz4::Unlz4::with_any_head(compressed)?,
+                lz4::Lz4Decoder::with_any_head(compressed)?,
             ))),
             _ => Decoder::new(compression, compressed),
         }
@@ -277,8 +277,8 @@ pub fn compress(codec: Codec, bytes: &[u8]) -> io::Result<Vec<u8>> {
 pub(crate) enum Encoder {
     None(Vec<u8>),
     Gzip(Box<flate2::write::GzEncoder<Vec<u8>>>),
-    Snappy(Box<snappy::Snap>),
-    Lz4(lz4::Lz4),
+    Snappy(Box<snappy::SnappyEncoder>),
+    Lz4(lz4::Lz4Encoder),
     Zstd(::zstd::stream::write::Encoder<'static, Vec<u8>>),
 }
 
@@ -287,8 +287,8 @@ impl Encoder {
         Ok(match codec.compression {
             Compression::None => Encoder::None(out),
             Compression::Gzip => Encoder::Gzip(Box::new(gzip::encoder(codec.level, out))),
-            Compression::Snappy => Encoder::Snappy(Box::new(snappy::Snap::new(out))),
-            Compression::Lz4 => Encoder::Lz4(lz4::Lz4::new(codec.level, out)),
+            Compression::Snappy => Encoder::Snappy(Box::new(snappy::SnappyEncoder::new(out))),
+            Compression::Lz4 => Encoder::Lz4(lz4::Lz4Encoder::new(codec.level, out)),
             Compression::Zstd => {
                 Encoder::Zstd(::zstd::stream::write::Encoder::new(out, codec.level)?)
             }

@@ -14,17 +14,17 @@ const BLOCK_BYTES: usize = 32 * 1024;
 /// Three bytes of a block become at most 64 bytes. A block that states more is damaged.
 const RATIO_MAX: usize = 22;
 
-pub(super) struct Unsnap<'a> {
+pub(super) struct SnappyDecoder<'a> {
     rest: &'a [u8],
     raw: bool,
     /// Whether another stream or an empty block was found.
     is_irregular: bool,
 }
 
-impl<'a> Unsnap<'a> {
-    pub(super) fn new(compressed: &'a [u8]) -> io::Result<Unsnap<'a>> {
+impl<'a> SnappyDecoder<'a> {
+    pub(super) fn new(compressed: &'a [u8]) -> io::Result<SnappyDecoder<'a>> {
         let framed = compressed.len() >= HEAD_BYTES && compressed.starts_with(&MAGIC);
-        let mut reader = Unsnap {
+        let mut reader = SnappyDecoder {
             rest: compressed,
             raw: !framed,
             is_irregular: false,
@@ -90,18 +90,18 @@ impl<'a> Unsnap<'a> {
     }
 }
 
-pub(crate) struct Snap {
+pub(crate) struct SnappyEncoder {
     out: Vec<u8>,
     pending: Vec<u8>,
     encoder: snap::raw::Encoder,
 }
 
-impl Snap {
-    pub(super) fn new(mut out: Vec<u8>) -> Snap {
+impl SnappyEncoder {
+    pub(super) fn new(mut out: Vec<u8>) -> SnappyEncoder {
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&VERSION.to_be_bytes());
         out.extend_from_slice(&VERSION.to_be_bytes());
-        Snap {
+        SnappyEncoder {
             out,
             pending: Vec::with_capacity(BLOCK_BYTES),
             encoder: snap::raw::Encoder::new(),

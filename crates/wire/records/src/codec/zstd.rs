@@ -9,21 +9,21 @@ use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name}
 use super::corrupt;
 
 /// A context holds its last window. The default level of Kafka's Java client uses one of 2 MiB.
-const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
+const CACHED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 thread_local! {
     static SPARE: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
 }
 
-pub(super) struct Unzstd<'a> {
+pub(super) struct ZstdDecoder<'a> {
     input: InBuffer<'a>,
     context: Option<DCtx<'static>>,
     is_frame_complete: bool,
 }
 
-impl<'a> Unzstd<'a> {
-    pub(super) fn new(compressed: &'a [u8]) -> Unzstd<'a> {
-        Unzstd {
+impl<'a> ZstdDecoder<'a> {
+    pub(super) fn new(compressed: &'a [u8]) -> ZstdDecoder<'a> {
+        ZstdDecoder {
             input: InBuffer::around(compressed),
             context: SPARE.take(),
             is_frame_complete: false,
@@ -31,7 +31,7 @@ impl<'a> Unzstd<'a> {
     }
 }
 
-impl Read for Unzstd<'_> {
+impl Read for ZstdDecoder<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let context = self.context.get_or_insert_with(DCtx::create);
         let mut output = OutBuffer::around(out);
@@ -50,10 +50,10 @@ impl Read for Unzstd<'_> {
     }
 }
 
-impl Drop for Unzstd<'_> {
+impl Drop for ZstdDecoder<'_> {
     fn drop(&mut self) {
         if let Some(mut context) = self.context.take()
-            && context.sizeof() <= KEPT_BYTES_MAX
+            && context.sizeof() <= CACHED_BYTES_MAX
             && context.reset(ResetDirective::SessionOnly).is_ok()
         {
             // This fails only while the thread exits, and then the context is simply freed.

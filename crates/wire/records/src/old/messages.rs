@@ -93,7 +93,7 @@ enum Source<'a> {
         base: i64,
     },
     Failed(RecordError),
-    Over,
+    Finished,
 }
 
 impl<'a> OldMessages<'a> {
@@ -138,18 +138,18 @@ impl Iterator for OldMessages<'_> {
         if let Source::Inner { .. } = self.source {
             let next = self.next_inner();
             if !matches!(next, Ok(Some(_))) {
-                self.source = Source::Over;
+                self.source = Source::Finished;
             }
             return next.transpose();
         }
-        match std::mem::replace(&mut self.source, Source::Over) {
+        match std::mem::replace(&mut self.source, Source::Finished) {
             Source::Message(body) => Some(Ok(OldMessage {
                 offset: self.wrapper.base_offset(),
                 timestamp: self.wrapper.max_timestamp(),
                 body,
             })),
             Source::Failed(error) => Some(Err(error)),
-            Source::Inner { .. } | Source::Over => None,
+            Source::Inner { .. } | Source::Finished => None,
         }
     }
 }

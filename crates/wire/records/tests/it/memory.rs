@@ -106,7 +106,7 @@ fn a_huge_record_is_scanned_compacted_and_recompressed_in_little_memory() {
             assert_eq!([is_held(), is_held()], [true, false]);
             let kept = retain_records(bomb, &[false, true], None, limits).unwrap();
             let kept = Batch::parse(kept).unwrap().scan(limits).next();
-            let sizes = |o: milena_records::Outline| (o.key_bytes, o.value_bytes, o.headers);
+            let sizes = |o: milena_records::RecordOutline| (o.key_bytes, o.value_bytes, o.headers);
             let original = bomb.scan(limits).last().unwrap().unwrap();
             assert_eq!(sizes(kept.unwrap().unwrap()), sizes(original));
         });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-use milena_config::alter::{self, AlterOp, ConfigValues, Context, Refused, ResourceType};
+use milena_config::alter::{self, AlterOp, ConfigValues, Context, AlterError, ResourceType};
 use milena_config::{ConfigEntry, ConfigSource, Layers, NodeConfig, Properties};
 
 use super::super::java;
@@ -246,7 +246,7 @@ impl Cluster {
         name: &str,
         current: &ConfigValues,
         ops: &[(String, AlterOp, Option<String>)],
-    ) -> Result<ConfigValues, Refused> {
+    ) -> Result<ConfigValues, AlterError> {
         if kind == ResourceType::Broker {
             self.layers
                 .check_broker_ops(!name.is_empty(), current, ops)?;

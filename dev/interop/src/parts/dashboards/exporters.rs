@@ -12,17 +12,17 @@ use super::nodes::{Nodes, TOPIC};
 use super::page::{self, Page, Series};
 use crate::parts::{java, python};
 
-const LIMIT: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const LIBRARIES: [&str; 2] = ["sarama", "franz-go"];
 /// Metric families that describe the cluster rather than a node.
-const OF_CLUSTER: [&str; 3] = ["kafka_consumergroup_", "kafka_topic_", "kafka_brokers"];
+const CLUSTER_FAMILIES: [&str; 3] = ["kafka_consumergroup_", "kafka_topic_", "kafka_brokers"];
 
 pub fn run() -> Result<(), String> {
     let program = build()?;
     let nodes = Nodes::start()?;
     nodes.work()?;
     for library in LIBRARIES {
-        let end = Instant::now() + LIMIT;
+        let end = Instant::now() + TIMEOUT;
         loop {
             // The values are stable on an idle cluster, but a node may report values that are a few seconds old.
             let wrong = compare(&nodes, &program, library)?;
@@ -80,7 +80,7 @@ fn compare(nodes: &Nodes, program: &Path, library: &str) -> Result<Vec<String>, 
 fn one_page(pages: &[Page]) -> (Page, Vec<String>) {
     let (mut all, mut twice) = (BTreeMap::new(), Vec::new());
     for (series, value) in pages.iter().flatten() {
-        let is_clusters = OF_CLUSTER.iter().any(|name| series.name.starts_with(name));
+        let is_clusters = CLUSTER_FAMILIES.iter().any(|name| series.name.starts_with(name));
         if is_clusters && all.insert(series.clone(), *value).is_some() {
             twice.push(format!("{series:?} comes from two nodes"));
         }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::page::{self, Page};
-use crate::parts::server::{self, Maker, Server, milena};
+use crate::parts::server::{self, Vendor, Server, milena};
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABzg";
 const NODES: usize = 3;
 /// The timeout for a tool, in seconds.
-const LIMIT: &str = "60";
+const TIMEOUT_SECONDS: &str = "60";
 pub const TOPIC: &str = "orders";
 /// The number of records in the topic, and the number that each group reads.
 const RECORDS: &str = "3000";
@@ -53,7 +53,7 @@ impl Nodes {
         // No node can serve until a quorum is running.
         let launch = |(node, path): (usize, &PathBuf)| {
             let log = root.path().join(format!("{node}.log"));
-            Server::launch(Maker::Milena, server::command(Maker::Milena, path)?, &log)
+            Server::launch(Vendor::Milena, server::command(Vendor::Milena, path)?, &log)
         };
         let servers: Result<Vec<Server>, String> = files.iter().enumerate().map(launch).collect();
         let mut nodes = Nodes {
@@ -174,7 +174,7 @@ fn properties(
 /// Runs a Milena tool and discards its output.
 fn tool(words: &[&str]) -> Result<(), String> {
     let mut command = Command::new("timeout");
-    command.args(["--kill-after=5", LIMIT]).arg(milena()?);
+    command.args(["--kill-after=5", TIMEOUT_SECONDS]).arg(milena()?);
     let command = command.args(words).stdin(Stdio::null());
     let output = command.output().map_err(|e| format!("{words:?}: {e}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A series by its name and labels.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,8 +20,8 @@ pub type Page = BTreeMap<Series, f64>;
 pub fn get(port: u16) -> Result<Page, String> {
     let failed = |error: std::io::Error| format!("/metrics on port {port}: {error}");
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut stream = TcpStream::connect_timeout(&address, LIMIT).map_err(failed)?;
-    stream.set_read_timeout(Some(LIMIT)).map_err(failed)?;
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).map_err(failed)?;
+    stream.set_read_timeout(Some(TIMEOUT)).map_err(failed)?;
     let request = format!("GET /metrics HTTP/1.0\r\nHost: localhost:{port}\r\n\r\n");
     stream.write_all(request.as_bytes()).map_err(failed)?;
     let mut response = String::new();

@@ -11,9 +11,9 @@ use super::page::Page;
 use crate::parts::java;
 
 /// The first scrape starts a collection that takes a few seconds.
-const LIMIT: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// Labels that Prometheus adds when it scrapes.
-const OF_SCRAPER: [&str; 9] = [
+const SCRAPER_LABELS: [&str; 9] = [
     "container",
     "instance",
     "job",
@@ -25,7 +25,7 @@ const OF_SCRAPER: [&str; 9] = [
     "strimzi_io_name",
 ];
 /// Prefixes of the metrics that a node cannot export, with the reason.
-const NOT_OURS: [(&str, &str); 3] = [
+const NOT_EXPORTED: [(&str, &str); 3] = [
     ("container_", "the container's runtime shows it"),
     ("kubelet_", "Kubernetes shows it"),
     ("jvm_gc_", "nothing collects garbage here"),
@@ -42,7 +42,7 @@ pub fn run() -> Result<(), String> {
     let list = fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()))?;
     let nodes = Nodes::start()?;
     nodes.work()?;
-    let end = Instant::now() + LIMIT;
+    let end = Instant::now() + TIMEOUT;
     let missing = loop {
         let missing = missing(&list, &nodes.pages()?);
         if missing.is_empty() || Instant::now() > end {
@@ -53,7 +53,7 @@ pub fn run() -> Result<(), String> {
     if missing.is_empty() {
         let count = queried(&list).count();
         println!("  {count} metrics of four dashboards are there");
-        for (name, reason) in NOT_OURS {
+        for (name, reason) in NOT_EXPORTED {
             println!("  {name}… is left out: {reason}");
         }
         Ok(())
@@ -74,10 +74,10 @@ fn queried(list: &str) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
         let (dashboard, metric, all) = (fields.next()?, fields.next()?, fields.next()?);
         let own = all
             .split(',')
-            .filter(|label| !label.is_empty() && !OF_SCRAPER.contains(label));
+            .filter(|label| !label.is_empty() && !SCRAPER_LABELS.contains(label));
         Some((dashboard, metric, own.collect()))
     });
-    fields.filter(|(_, metric, _)| NOT_OURS.iter().all(|(name, _)| !metric.starts_with(name)))
+    fields.filter(|(_, metric, _)| NOT_EXPORTED.iter().all(|(name, _)| !metric.starts_with(name)))
 }
 
 fn missing(list: &str, pages: &[Page]) -> Vec<String> {

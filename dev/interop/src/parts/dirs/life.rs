@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use super::dump;
-use crate::parts::place::Place;
-use crate::parts::server::{End, Maker, Server, command_of};
+use crate::parts::place::NodeDir;
+use crate::parts::server::{End, Vendor, Server, command_of};
 use crate::parts::tool_host::ToolHost;
 
 const CODECS: &[&str] = &["none", "gzip", "snappy", "lz4", "zstd"];
@@ -21,8 +21,8 @@ const LONG_RECORDS: usize = 1500;
 const GROUP_READS: usize = 130;
 const DELETED: usize = 1100;
 
-pub struct Story<'a> {
-    place: &'a Place,
+pub struct Scenario<'a> {
+    place: &'a NodeDir,
     tools: &'a mut ToolHost,
     pub life: usize,
     /// Values that consumers must get.
@@ -32,12 +32,12 @@ pub struct Story<'a> {
     /// The log start offset of `segments`.
     deleted: usize,
     /// The state that the previous run reported before it stopped.
-    shown: Option<Shown>,
+    shown: Option<ClusterState>,
 }
 
 /// The cluster state as the tools print it, in sorted lines.
 #[derive(Debug, PartialEq, Eq)]
-struct Shown {
+struct ClusterState {
     /// With partition, offset, timestamp, headers and key.
     records: Vec<String>,
     offsets: Vec<String>,
@@ -46,9 +46,9 @@ struct Shown {
     configs: Vec<String>,
 }
 
-impl Story<'_> {
-    pub fn new<'a>(place: &'a Place, tools: &'a mut ToolHost) -> Story<'a> {
-        Story {
+impl Scenario<'_> {
+    pub fn new<'a>(place: &'a NodeDir, tools: &'a mut ToolHost) -> Scenario<'a> {
+        Scenario {
             place,
             tools,
             life: 0,
@@ -59,7 +59,7 @@ impl Story<'_> {
         }
     }
 
-    pub fn live(&mut self, maker: Maker, end: End) -> Result<(), String> {
+    pub fn live(&mut self, maker: Vendor, end: End) -> Result<(), String> {
         self.life += 1;
         let log = self
             .place
@@ -88,7 +88,7 @@ impl Story<'_> {
         Ok(())
     }
 
-    fn exercise(&mut self, end: End) -> Result<Shown, String> {
+    fn exercise(&mut self, end: End) -> Result<ClusterState, String> {
         match self.shown.take() {
             None => self.make_topics()?,
             Some(before) => {
@@ -262,7 +262,7 @@ impl Story<'_> {
         }
     }
 
-    fn look(&mut self) -> Result<Shown, String> {
+    fn look(&mut self) -> Result<ClusterState, String> {
         let earliest = self.tool(
             "kafka-get-offsets",
             &["--exclude-internal-topics", "--time", "earliest"],
@@ -280,7 +280,7 @@ impl Story<'_> {
             "",
         )?;
         let configs = ["--describe", "--entity-type", "topics"];
-        Ok(Shown {
+        Ok(ClusterState {
             records: self.read(count)?,
             offsets: sorted(&(earliest + &latest)),
             group: sorted(&group),
@@ -319,7 +319,7 @@ impl Story<'_> {
     }
 
     /// Checks that consumers received exactly the written values, each once.
-    fn check_values(&self, shown: &Shown) -> Result<(), String> {
+    fn check_values(&self, shown: &ClusterState) -> Result<(), String> {
         let values = shown
             .records
             .iter()
@@ -343,8 +343,8 @@ impl Story<'_> {
     }
 }
 
-impl Shown {
-    fn must_be(&self, now: &Shown) -> Result<(), String> {
+impl ClusterState {
+    fn must_be(&self, now: &ClusterState) -> Result<(), String> {
         for (what, before, now) in [
             ("records", &self.records, &now.records),
             ("offsets", &self.offsets, &now.offsets),

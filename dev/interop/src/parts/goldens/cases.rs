@@ -24,7 +24,7 @@ use std::fmt::Write;
 use super::masks::Masks;
 use super::worlds::{CaseOutput, Tools};
 use crate::parts::java;
-use crate::parts::server::Maker;
+use crate::parts::server::Vendor;
 
 pub const SETUP: &str = "setup";
 
@@ -50,7 +50,7 @@ pub struct Case {
 
 /// The parts of an output that are compared.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct Comparable {
     status: i32,
     out: Vec<String>,
     complaint: String,
@@ -94,7 +94,7 @@ fn parse(prefix: &str, text: &str) -> Result<Vec<Case>, String> {
 }
 
 /// Returns a note if the exit status differs as well.
-pub fn status(expected: &Seen, seen: &Seen) -> String {
+pub fn status(expected: &Comparable, seen: &Comparable) -> String {
     match (expected.status, seen.status) {
         (expected, seen) if expected == seen => String::new(),
         (expected, seen) => format!(" (and the status is {seen}, not {expected})"),
@@ -102,9 +102,9 @@ pub fn status(expected: &Seen, seen: &Seen) -> String {
 }
 
 /// Returns a line-by-line diff.
-pub fn difference(expected: &Seen, seen: &Seen) -> String {
+pub fn difference(expected: &Comparable, seen: &Comparable) -> String {
     let mut text = String::new();
-    let mut side = |mark: char, one: &Seen, other: &Seen| {
+    let mut side = |mark: char, one: &Comparable, other: &Comparable| {
         if one.status != other.status {
             let _ = writeln!(text, "    {mark} status {}", one.status);
         }
@@ -179,17 +179,17 @@ impl Case {
     }
 
     /// The reason why this world's output must differ, if any.
-    pub fn differs(&self, tools: Tools, broker: Maker) -> Option<&str> {
+    pub fn differs(&self, tools: Tools, broker: Vendor) -> Option<&str> {
         reason(&self.differs, tools, broker)
     }
 
     /// The reason why this world's output may still differ, if any.
-    pub fn not_yet(&self, tools: Tools, broker: Maker) -> Option<&str> {
+    pub fn not_yet(&self, tools: Tools, broker: Vendor) -> Option<&str> {
         reason(&self.not_yet, tools, broker)
     }
 
     /// The parts of an output that are compared.
-    pub fn seen(&self, output: &CaseOutput, masks: &Masks) -> Result<Seen, String> {
+    pub fn seen(&self, output: &CaseOutput, masks: &Masks) -> Result<Comparable, String> {
         let mut out: Vec<String> = output.out.lines().map(|line| masks.apply(line)).collect();
         for mask in &self.masks {
             let regex = regex_lite::Regex::new(mask)
@@ -204,7 +204,7 @@ impl Case {
         if self.any_order {
             out.sort_unstable();
         }
-        Ok(Seen {
+        Ok(Comparable {
             status: output.status,
             out,
             complaint: masks.apply(&super::masks::first_sentence(&output.err)),
@@ -213,10 +213,10 @@ impl Case {
 }
 
 /// Returns the reason whose WHO matches this world.
-fn reason(reasons: &[(String, String)], tools: Tools, broker: Maker) -> Option<&str> {
+fn reason(reasons: &[(String, String)], tools: Tools, broker: Vendor) -> Option<&str> {
     let who = match (tools, broker) {
-        (Tools::Milena, Maker::Milena) => &["tool", "broker", "both"][..],
-        (Tools::Milena, Maker::Kafka) => &["tool"],
+        (Tools::Milena, Vendor::Milena) => &["tool", "broker", "both"][..],
+        (Tools::Milena, Vendor::Kafka) => &["tool"],
         (Tools::Kafka, _) => &["broker"],
     };
     let meant = reasons
@@ -284,10 +284,10 @@ differs tool: it says more
         assert_eq!(case.typed, "typed\tline\n");
         assert_eq!(case.files, [("in.json".into(), "{\"a\":1}\n".into())]);
         assert_eq!(
-            case.differs(Tools::Milena, Maker::Kafka),
+            case.differs(Tools::Milena, Vendor::Kafka),
             Some("it says more")
         );
-        assert_eq!(case.differs(Tools::Kafka, Maker::Milena), None);
+        assert_eq!(case.differs(Tools::Kafka, Vendor::Milena), None);
         assert_eq!(parse("x", "== one\n").unwrap_err(), "one");
         assert_eq!(parse("x", "== one\nwhat\n").unwrap_err(), "what");
     }

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 use super::cases::{Case, words};
 use crate::parts::java;
-use crate::parts::place::Place;
-use crate::parts::server::{End, Maker, Server, milena};
+use crate::parts::place::NodeDir;
+use crate::parts::server::{End, Vendor, Server, milena};
 use crate::parts::tool_host::ToolHost;
 
-const LIMIT: Duration = Duration::from_secs(90);
-const JOIN_LIMIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(90);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Allows transactions on a single node.
@@ -24,7 +24,7 @@ const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.author
     super.users=User:ANONYMOUS\n";
 
 /// Kafka tools that need a separate JVM, because they print during JVM shutdown or exit the JVM themselves.
-const ALONE: &[&str] = &[
+const NEEDS_OWN_JVM: &[&str] = &[
     "kafka-cluster",
     "kafka-metadata-shell",
     "kafka-verifiable-consumer",
@@ -53,16 +53,16 @@ pub struct CaseOutput {
 
 pub struct World {
     pub tools: Tools,
-    broker: Maker,
-    place: Place,
+    broker: Vendor,
+    place: NodeDir,
     server: Server,
     members: Members,
     prefix: String,
 }
 
 impl World {
-    pub fn start(tools: Tools, broker: Maker) -> Result<World, String> {
-        let place = Place::standalone()?;
+    pub fn start(tools: Tools, broker: Vendor) -> Result<World, String> {
+        let place = NodeDir::standalone()?;
         let properties = fs::read_to_string(place.properties()).map_err(|e| e.to_string())?;
         fs::write(place.properties(), properties + TRANSACTIONS + AUTHORIZER)
             .map_err(|e| e.to_string())?;
@@ -121,7 +121,7 @@ impl World {
         let begun = Instant::now();
         let tool = words[0].trim_end_matches(".sh");
         let output = match host {
-            Some(_) if ALONE.contains(&tool) => {
+            Some(_) if NEEDS_OWN_JVM.contains(&tool) => {
                 self.run(java::tool(tool, java::KAFKA)?, &words[1..], &typed)?
             }
             Some(host) => {
@@ -196,7 +196,7 @@ impl World {
             .spawn()
             .map_err(|e| format!("{command:?}: {e}"))?;
         let status =
-            ended(&mut child, LIMIT).ok_or_else(|| format!("{command:?}: does not end"))?;
+            ended(&mut child, TIMEOUT).ok_or_else(|| format!("{command:?}: does not end"))?;
         let text = |path: &Path| {
             fs::read(path)
                 .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -233,7 +233,7 @@ impl World {
             group,
         ];
         let describe = describe.map(str::to_owned);
-        let limit = Instant::now() + JOIN_LIMIT;
+        let limit = Instant::now() + JOIN_TIMEOUT;
         while !self
             .ours("kafka-consumer-groups", &describe, "")?
             .1
@@ -257,7 +257,7 @@ impl Members {
             let pid = child.id().to_string();
             let _ = Command::new("kill").args(["-INT", &pid]).status();
             // A consumer that does not exit in time is killed.
-            let _ = ended(&mut child, JOIN_LIMIT);
+            let _ = ended(&mut child, JOIN_TIMEOUT);
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::parts::java;
 const HISTORIES: u64 = 200;
 const STEPS: u64 = 14;
 /// The member epochs for leaving temporarily and permanently.
-const LEAVE_FOR_A_WHILE: i32 = -2;
+const LEAVE_STATIC: i32 = -2;
 const LEAVE: i32 = -1;
 
 pub fn run() -> Result<(), String> {
@@ -172,7 +172,7 @@ impl History {
     fn leave(&mut self, out: &mut impl Write) -> std::io::Result<()> {
         let at = self.some_member();
         if self.members[at].instance.is_some() && self.prng.chance(2, 3) {
-            let request = self.leaving(at, LEAVE_FOR_A_WHILE);
+            let request = self.leaving(at, LEAVE_STATIC);
             self.members[at].away = true;
             self.send_heartbeat(request)?;
             return self.write_members(out);
@@ -211,7 +211,7 @@ impl History {
             return Ok(());
         }
         if self.members[at].there {
-            let leave = self.leaving(at, LEAVE_FOR_A_WHILE);
+            let leave = self.leaving(at, LEAVE_STATIC);
             self.send_heartbeat(leave)?;
             self.write_members(out)?;
             self.members[at].id = self.new_id();

@@ -20,9 +20,9 @@ pub const GROUP: &str = "g";
 
 /// Topics that exist: id and number of partitions.
 #[derive(Default)]
-pub struct Known(Mutex<BTreeMap<String, (Uuid, i32)>>);
+pub struct KnownTopics(Mutex<BTreeMap<String, (Uuid, i32)>>);
 
-impl Known {
+impl KnownTopics {
     pub fn put(&self, name: &str, id: Uuid, partitions: i32) {
         let mut topics = self.0.lock().expect("no panic");
         topics.insert(name.to_string(), (id, partitions));
@@ -33,7 +33,7 @@ impl Known {
     }
 }
 
-impl Topics for Known {
+impl Topics for KnownTopics {
     fn name(&self, id: Uuid) -> Option<Str> {
         let topics = self.0.lock().expect("no panic");
         let found = topics.iter().find(|(_, topic)| topic.0 == id);
@@ -77,7 +77,7 @@ pub type Target = (String, Vec<String>);
 
 pub struct Driver {
     coordinator: GroupCoordinator<()>,
-    pub topics: Arc<Known>,
+    pub topics: Arc<KnownTopics>,
     now_ms: u64,
     end: i64,
     /// The target assignments recorded since the last check, in order.
@@ -106,7 +106,7 @@ impl Driver {
             consumer,
             ..Default::default()
         };
-        let topics = Arc::new(Known::default());
+        let topics = Arc::new(KnownTopics::default());
         let shared = GroupShared {
             config: Arc::new(config),
             topics: topics.clone(),

@@ -4,35 +4,35 @@ use std::fs::File;
 use std::io::Write;
 use std::process::Command;
 
-use crate::parts::place::Place;
-use crate::parts::server::{End, Maker, Server, milena};
+use crate::parts::place::NodeDir;
+use crate::parts::server::{End, Vendor, Server, milena};
 
 /// An assignor that lets classic members keep their unchanged partitions during a rebalance.
 pub const COOPERATIVE: &str =
     "partition.assignment.strategy=org.apache.kafka.clients.consumer.CooperativeStickyAssignor";
 
 pub struct Node {
-    place: Place,
+    place: NodeDir,
     server: Option<Server>,
 }
 
 impl Node {
     /// Starts Milena with additional properties, one per line.
     pub fn start(properties: &str) -> Result<Node, String> {
-        let place = Place::standalone()?;
+        let place = NodeDir::standalone()?;
         let file = File::options().append(true).open(place.properties());
         let written = file.and_then(|mut file| file.write_all(properties.as_bytes()));
         written.map_err(|e| e.to_string())?;
-        place.format(Maker::Milena)?;
+        place.format(Vendor::Milena)?;
         let mut node = Node {
             place,
             server: None,
         };
-        node.serve(Maker::Milena)?;
+        node.serve(Vendor::Milena)?;
         Ok(node)
     }
 
-    fn serve(&mut self, maker: Maker) -> Result<(), String> {
+    fn serve(&mut self, maker: Vendor) -> Result<(), String> {
         let log = self.place.root.path().join("broker.log");
         let server = Server::start(maker, &self.place.properties(), self.place.port, &log)?;
         self.server = Some(server);
@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Restarts the node as the other implementation, on the same directory.
-    pub fn hand_over_to(&mut self, maker: Maker) -> Result<(), String> {
+    pub fn hand_over_to(&mut self, maker: Vendor) -> Result<(), String> {
         if let Some(server) = self.server.take() {
             server.end(End::Clean)?;
         }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::node::Node;
-use crate::parts::server::Maker;
+use crate::parts::server::Vendor;
 
 const RECORDS: u64 = 90;
 const GROUP: &str = "workers";
@@ -32,11 +32,11 @@ fn changes(node: &mut Node, done: &mut BTreeSet<String>) -> Result<(), String> {
         "share.release.delay.ms=1,share.not.before.max.ms=1000",
     )?;
     take(node, done, &["--max-messages", "30"])?;
-    node.hand_over_to(Maker::Kafka)?;
+    node.hand_over_to(Vendor::Kafka)?;
     // Apache Kafka can still alter the keys that it supports.
     configure(node, "share.session.timeout.ms=46000")?;
     take(node, done, &["--max-messages", "30"])?;
-    node.hand_over_to(Maker::Milena)?;
+    node.hand_over_to(Vendor::Milena)?;
     let described = node.tool(&[
         "kafka-configs",
         "--describe",

@@ -4,7 +4,7 @@
 
 use super::client::Client;
 use super::node::Node;
-use crate::parts::server::Maker;
+use crate::parts::server::Vendor;
 
 const RECORDS: u64 = 600;
 
@@ -23,7 +23,7 @@ pub fn run() -> Result<(), String> {
     client.request(&format!("read {RECORDS}"))?;
     let before = client.report()?;
     let mut produced = RECORDS;
-    for maker in [Maker::Kafka, Maker::Milena] {
+    for maker in [Vendor::Kafka, Vendor::Milena] {
         node.hand_over_to(maker)?;
         let taken = taken_over(&node, &mut client, produced + RECORDS);
         taken.map_err(|reason| format!("{maker:?} took over: {reason}\n-- it said:\n{}", node.log_tail()))?;

@@ -9,16 +9,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::java;
-use super::place::Place;
+use super::place::NodeDir;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker, Server, command, milena, with_options};
+use super::server::{End, Vendor, Server, command, milena, with_options};
 use realm::{Realm, by_keytab};
 
 const NODE: &str = "kafka/localhost";
 const ALICE: &str = "alice";
 /// Maps Alice to a different Kafka principal. The last rule is for the nodes.
 const RULES: &str = "RULE:[1:$1](al.*)s/^(.)(.*)$/$2-$1/U,DEFAULT";
-const ALICE_THERE: &str = "User:LICE-A";
+const ALICE_PRINCIPAL: &str = "User:LICE-A";
 const GSSAPI: &str =
     "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=GSSAPI\nsasl.kerberos.service.name=";
 
@@ -30,8 +30,8 @@ pub fn run() -> Result<(), String> {
         return Ok(());
     }
     let realm = Realm::start(&[NODE, ALICE])?;
-    let expected = results_on(Maker::Kafka, &realm)?;
-    let actual = results_on(Maker::Milena, &realm)?;
+    let expected = results_on(Vendor::Kafka, &realm)?;
+    let actual = results_on(Vendor::Milena, &realm)?;
     if actual != expected {
         return Err(format!(
             "clients are told\n{actual}\nby Milena, and by Apache Kafka\n{expected}"
@@ -48,8 +48,8 @@ fn options(realm: &Realm) -> String {
 }
 
 /// Returns the login results of all clients against a node of this implementation.
-fn results_on(maker: Maker, realm: &Realm) -> Result<String, String> {
-    let place = Place::standalone()?;
+fn results_on(maker: Vendor, realm: &Realm) -> Result<String, String> {
+    let place = NodeDir::standalone()?;
     let [port] = milena_testkit::free_ports();
     let path = place.properties();
     let mut text = fs::read_to_string(&path).map_err(|e| e.to_string())?;
@@ -73,7 +73,7 @@ fn results_on(maker: Maker, realm: &Realm) -> Result<String, String> {
     Ok(result)
 }
 
-fn login_results(place: &Place, port: u16, realm: &Realm) -> Result<String, String> {
+fn login_results(place: &NodeDir, port: u16, realm: &Realm) -> Result<String, String> {
     let plain = place.bootstrap();
     let tool = |name: &str, words: &[&str]| {
         let words = [&["--bootstrap-server", &plain], words].concat();
@@ -85,7 +85,7 @@ fn login_results(place: &Place, port: u16, realm: &Realm) -> Result<String, Stri
     let right = [
         "--add",
         "--allow-principal",
-        ALICE_THERE,
+        ALICE_PRINCIPAL,
         "--operation",
         "DESCRIBE",
     ];
@@ -115,7 +115,7 @@ fn login_results(place: &Place, port: u16, realm: &Realm) -> Result<String, Stri
             format!("{GSSAPI}{service}\nsasl.jaas.config={line}\n"),
         )
         .map_err(|error| error.to_string())?;
-        for maker in [Maker::Kafka, Maker::Milena] {
+        for maker in [Vendor::Kafka, Vendor::Milena] {
             all += &format!(
                 "{maker:?}'s tool, {what}: {}\n",
                 list(maker, port, &file, realm)?
@@ -126,10 +126,10 @@ fn login_results(place: &Place, port: u16, realm: &Realm) -> Result<String, Stri
 }
 
 /// Returns the topics that are visible with this login, or the error.
-fn list(maker: Maker, port: u16, client: &Path, realm: &Realm) -> Result<String, String> {
+fn list(maker: Vendor, port: u16, client: &Path, realm: &Realm) -> Result<String, String> {
     let mut tool = match maker {
-        Maker::Kafka => java::tool("kafka-topics", java::KAFKA)?,
-        Maker::Milena => {
+        Vendor::Kafka => java::tool("kafka-topics", java::KAFKA)?,
+        Vendor::Milena => {
             let mut tool = Command::new(milena()?);
             tool.arg("kafka-topics");
             tool
@@ -144,16 +144,16 @@ fn list(maker: Maker, port: u16, client: &Path, realm: &Realm) -> Result<String,
     Ok(match (output.status.success(), maker) {
         (true, _) => stdout.trim().to_owned(),
         // Java's stack trace contains line numbers, so it is not compared.
-        (false, Maker::Kafka) => "not let in".to_owned(),
-        (false, Maker::Milena) => stdout.lines().next().unwrap_or_default().to_owned(),
+        (false, Vendor::Kafka) => "not let in".to_owned(),
+        (false, Vendor::Milena) => stdout.lines().next().unwrap_or_default().to_owned(),
     })
 }
 
 /// Uses two voters, so that both are required, and a topic that each replicates from the other.
 fn one_cluster(realm: &Realm) -> Result<(), String> {
     let nodes = [
-        (1, Maker::Milena, Roles::Both),
-        (2, Maker::Kafka, Roles::Both),
+        (1, Vendor::Milena, Roles::Both),
+        (2, Vendor::Kafka, Roles::Both),
     ];
     let line = by_keytab(&realm.keytab(NODE), NODE);
     let more = format!(

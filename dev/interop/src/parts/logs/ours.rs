@@ -14,7 +14,7 @@ use milena_records::ValidBatch;
 /// The clock is fixed, as in the Java program.
 const NOW: i64 = 1_000;
 
-pub struct Ours {
+pub struct MilenaLog {
     pub log: Option<Log>,
     /// Only a compacted log may have offset gaps. In other logs, Milena treats a gap between unflushed segments after a
     /// crash as data loss and truncates there, whereas Kafka continues past it.
@@ -42,7 +42,7 @@ fn unread(error: ReadError) -> String {
     format!("read: {error:?}")
 }
 
-impl Ours {
+impl MilenaLog {
     fn log(&mut self) -> Result<&mut Log, String> {
         self.log
             .as_mut()

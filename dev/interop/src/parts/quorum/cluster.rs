@@ -7,7 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use super::super::java;
-use super::super::server::{End, Maker, Server, command_of, milena, with_options};
+use super::super::server::{End, Vendor, Server, command_of, milena, with_options};
 use super::super::tool_host::ToolOutput;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(150);
 const NODES_MAX: usize = 6;
 /// The feature levels that Kafka 4.3 supports.
-const OF_4_3: [&str; 4] = [
+const FEATURES_4_3: [&str; 4] = [
     "--release-version",
     "4.3-IV0",
     "--feature",
@@ -63,12 +63,12 @@ pub enum Voters {
     /// KIP-853: this node starts as the only voter.
     Standalone,
     /// KIP-853: this node discovers the voters.
-    Learned,
+    Discovered,
 }
 
 pub struct Node {
     pub id: u16,
-    pub maker: Maker,
+    pub maker: Vendor,
     roles: Roles,
     broker_port: u16,
     controller_port: u16,
@@ -100,7 +100,7 @@ pub struct Replica {
 
 impl Cluster {
     /// Nodes by id, not formatted and not started. They have only the ports of their roles.
-    pub fn new(is_static: bool, nodes: &[(u16, Maker, Roles)]) -> Cluster {
+    pub fn new(is_static: bool, nodes: &[(u16, Vendor, Roles)]) -> Cluster {
         let ports: [u16; 2 * NODES_MAX] = milena_testkit::free_ports();
         assert!(nodes.len() <= NODES_MAX);
         let nodes = nodes.iter().zip(ports.chunks(2));
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     /// Switches the node's implementation from its next start, keeping its directories and properties file.
-    pub fn become_of(&mut self, id: u16, maker: Maker) {
+    pub fn become_of(&mut self, id: u16, maker: Vendor) {
         self.node_mut(id).maker = maker;
     }
 
@@ -165,7 +165,7 @@ impl Cluster {
         self.node(id).server.is_some()
     }
 
-    pub fn maker(&self, id: u16) -> Maker {
+    pub fn maker(&self, id: u16) -> Vendor {
         self.node(id).maker
     }
 
@@ -213,10 +213,10 @@ impl Cluster {
         }
         // Milena has the shorter election timeout, so that it becomes a candidate first.
         let elections = match node.maker {
-            Maker::Milena => "controller.quorum.election.timeout.ms=300",
-            Maker::Kafka => "controller.quorum.election.timeout.ms=5000",
+            Vendor::Milena => "controller.quorum.election.timeout.ms=300",
+            Vendor::Kafka => "controller.quorum.election.timeout.ms=5000",
         };
-        let joins = node.maker == Maker::Kafka && node.roles == Roles::Controller;
+        let joins = node.maker == Vendor::Kafka && node.roles == Roles::Controller;
         let joins = if joins && !self.is_static {
             "controller.quorum.auto.join.enable=true\n"
         } else {
@@ -249,10 +249,10 @@ impl Cluster {
         match voters {
             Voters::Static => {}
             Voters::Standalone => words.push("--standalone"),
-            Voters::Learned => words.push("--no-initial-controllers"),
+            Voters::Discovered => words.push("--no-initial-controllers"),
         }
         if self.release.starts_with("4.3.") {
-            words.extend(OF_4_3);
+            words.extend(FEATURES_4_3);
         }
         tool("kafka-storage", &words).map(drop)
     }

@@ -9,10 +9,10 @@ use std::fs;
 use std::sync::OnceLock;
 use std::time::Instant;
 
-use super::server::{End, Maker};
+use super::server::{End, Vendor};
 use cluster::{Cluster, Roles, Voters, tool, typed};
 
-use Maker::{Kafka, Milena};
+use Vendor::{Kafka, Milena};
 
 /// Prints a completed step with the elapsed seconds.
 macro_rules! step {
@@ -22,8 +22,8 @@ macro_rules! step {
 }
 
 fn begun() -> Instant {
-    static BEGUN: OnceLock<Instant> = OnceLock::new();
-    *BEGUN.get_or_init(Instant::now)
+    static STARTED_AT: OnceLock<Instant> = OnceLock::new();
+    *STARTED_AT.get_or_init(Instant::now)
 }
 
 /// Enough topics for the metadata log to span several snapshots.
@@ -216,9 +216,9 @@ fn a_kafka_broker_under_milena() -> Result<(), String> {
         ],
     );
     cluster.format(1, Voters::Standalone)?;
-    cluster.format(5, Voters::Learned)?;
-    cluster.format(6, Voters::Learned)?;
-    cluster.format(7, Voters::Learned)?;
+    cluster.format(5, Voters::Discovered)?;
+    cluster.format(6, Voters::Discovered)?;
+    cluster.format(7, Voters::Discovered)?;
     let result = a_kafka_broker_joins(&mut cluster)
         .and_then(|()| a_kafka_broker_is_killed(&mut cluster))
         .and_then(|()| a_kafka_broker_leaves(&mut cluster))

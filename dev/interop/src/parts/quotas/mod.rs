@@ -4,16 +4,16 @@
 mod scenes;
 mod wire;
 
-use super::place::Place;
-use super::server::{End, Maker, Server};
-use scenes::Scenes;
+use super::place::NodeDir;
+use super::server::{End, Vendor, Server};
+use scenes::Scenarios;
 
 /// The absolute tolerance, in addition to 10%, because two brokers and their clients share this machine.
 const SLACK: i64 = 400;
 
 /// One measurement on a broker.
 #[derive(Debug)]
-pub struct Measured {
+pub struct Measurement {
     pub what: &'static str,
     /// Error codes, which must be equal.
     pub codes: Vec<i16>,
@@ -21,8 +21,8 @@ pub struct Measured {
     pub amounts: Vec<i64>,
 }
 
-impl Measured {
-    fn is_like(&self, other: &Measured) -> bool {
+impl Measurement {
+    fn is_like(&self, other: &Measurement) -> bool {
         let pairs = self.amounts.iter().zip(&other.amounts);
         self.codes == other.codes && self.amounts.len() == other.amounts.len() && { pairs }
             .all(|(one, other)| (one - other).abs() <= SLACK + one.max(other) / 10)
@@ -30,8 +30,8 @@ impl Measured {
 }
 
 pub fn run() -> Result<(), String> {
-    let kafka = std::thread::spawn(|| measure(Maker::Kafka));
-    let milena = measure(Maker::Milena)?;
+    let kafka = std::thread::spawn(|| measure(Vendor::Kafka));
+    let milena = measure(Vendor::Milena)?;
     let kafka = kafka.join().map_err(|_| "a panic".to_owned())??;
     for (kafka, milena) in kafka.iter().zip(&milena) {
         if !kafka.is_like(milena) {
@@ -45,12 +45,12 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-fn measure(maker: Maker) -> Result<Vec<Measured>, String> {
-    let place = Place::standalone()?;
+fn measure(maker: Vendor) -> Result<Vec<Measurement>, String> {
+    let place = NodeDir::standalone()?;
     place.format(maker)?;
     let log = place.root.path().join("server.log");
     let server = Server::start(maker, &place.properties(), place.port, &log)?;
-    let measured = Scenes { port: place.port }.all();
+    let measured = Scenarios { port: place.port }.all();
     let measured = measured.map_err(|reason| format!("{maker:?}: {reason}\n{}", server.log_tail()))?;
     server.end(End::Clean)?;
     Ok(measured)

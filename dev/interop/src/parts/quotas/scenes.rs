@@ -14,35 +14,35 @@ use milena_protocol::{
 };
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
-use super::Measured;
+use super::Measurement;
 use super::wire::Wire;
 
 const TOPIC: &str = "t";
 /// The time that a broker needs to apply a quota after the response.
-const APPLIED: Duration = Duration::from_millis(300);
+const APPLY_DELAY: Duration = Duration::from_millis(300);
 /// Two throttling cycles of a client that uses its full quota.
 const ROUNDS: Duration = Duration::from_secs(24);
 const TIMEOUT_MS: i32 = 5000;
 
 /// The parts of a quota's entity: a type, and a name or the default.
 type Entity = [(&'static str, Option<&'static str>)];
-type Scene = fn(Scenes) -> Result<Vec<Measured>, String>;
+type Scenario = fn(Scenarios) -> Result<Vec<Measurement>, String>;
 
 #[derive(Clone, Copy)]
-pub struct Scenes {
+pub struct Scenarios {
     pub port: u16,
 }
 
-fn measured(what: &'static str, codes: Vec<i16>, amounts: Vec<i64>) -> Measured {
-    Measured {
+fn measured(what: &'static str, codes: Vec<i16>, amounts: Vec<i64>) -> Measurement {
+    Measurement {
         what,
         codes,
         amounts,
     }
 }
 
-impl Scenes {
-    pub fn all(self) -> Result<Vec<Measured>, String> {
+impl Scenarios {
+    pub fn all(self) -> Result<Vec<Measurement>, String> {
         const QUOTAS: [(&str, &str, f64); 5] = [
             ("writer", "producer_byte_rate", 100_000.0),
             ("steady", "producer_byte_rate", 100_000.0),
@@ -53,7 +53,7 @@ impl Scenes {
         ];
         let mut setup = self.connect("setup")?;
         create(&mut setup, TOPIC, 1, 7)?;
-        thread::sleep(APPLIED);
+        thread::sleep(APPLY_DELAY);
         for _ in 0..4 {
             produce(&mut setup, 900_000)?;
         }
@@ -65,13 +65,13 @@ impl Scenes {
                 Some(value),
             )?;
         }
-        thread::sleep(APPLIED);
-        let scenes: [Scene; 5] = [
-            Scenes::writer,
-            Scenes::steady,
-            Scenes::reader,
-            Scenes::maker,
-            Scenes::busy,
+        thread::sleep(APPLY_DELAY);
+        let scenes: [Scenario; 5] = [
+            Scenarios::writer,
+            Scenarios::steady,
+            Scenarios::reader,
+            Scenarios::maker,
+            Scenarios::busy,
         ];
         let threads = scenes.map(|scene| thread::spawn(move || scene(self)));
         let mut all = Vec::new();
@@ -87,7 +87,7 @@ impl Scenes {
         Wire::connect(self.port, client_id)
     }
 
-    fn writer(self) -> Result<Vec<Measured>, String> {
+    fn writer(self) -> Result<Vec<Measurement>, String> {
         let mut wire = self.connect("writer")?;
         let (mut throttle_times, mut durations) = (Vec::new(), Vec::new());
         for _ in 0..7 {
@@ -101,7 +101,7 @@ impl Scenes {
         ])
     }
 
-    fn steady(self) -> Result<Vec<Measured>, String> {
+    fn steady(self) -> Result<Vec<Measurement>, String> {
         const KILOBYTES: i64 = 20;
         let mut wire = self.connect("steady")?;
         let by_second = by_second(|| {
@@ -111,7 +111,7 @@ impl Scenes {
         Ok(vec![measured("KB written", vec![], by_second?)])
     }
 
-    fn reader(self) -> Result<Vec<Measured>, String> {
+    fn reader(self) -> Result<Vec<Measurement>, String> {
         let mut wire = self.connect("reader")?;
         let mut throttle_times = Vec::new();
         let by_second = by_second(|| {
@@ -125,7 +125,7 @@ impl Scenes {
         Ok(vec![read, measured("throttle times", vec![], throttle_times)])
     }
 
-    fn maker(self) -> Result<Vec<Measured>, String> {
+    fn maker(self) -> Result<Vec<Measurement>, String> {
         let (mut codes, mut times) = (Vec::new(), Vec::new());
         let mut note = |(code, throttle): (i16, i32)| {
             codes.push(code);
@@ -150,7 +150,7 @@ impl Scenes {
         Ok(vec![measured(what, codes, times)])
     }
 
-    fn busy(self) -> Result<Vec<Measured>, String> {
+    fn busy(self) -> Result<Vec<Measurement>, String> {
         let mut wire = self.connect("busy")?;
         let mut throttle_times = Vec::new();
         for _ in 0..6 {
@@ -164,18 +164,18 @@ impl Scenes {
     }
 
     /// Sets quotas at all levels, then repeatedly removes the most specific one.
-    fn levels(self, setup: &mut Wire) -> Result<Measured, String> {
+    fn levels(self, setup: &mut Wire) -> Result<Measurement, String> {
         const KEY: &str = "producer_byte_rate";
-        const ME: Option<&str> = Some("ANONYMOUS");
-        const IT: Option<&str> = Some("it");
+        const USER: Option<&str> = Some("ANONYMOUS");
+        const CLIENT: Option<&str> = Some("it");
         const LEVELS: [&Entity; 8] = [
-            &[("user", ME), ("client-id", IT)],
-            &[("user", ME), ("client-id", None)],
-            &[("user", ME)],
-            &[("user", None), ("client-id", IT)],
+            &[("user", USER), ("client-id", CLIENT)],
+            &[("user", USER), ("client-id", None)],
+            &[("user", USER)],
+            &[("user", None), ("client-id", CLIENT)],
             &[("user", None), ("client-id", None)],
             &[("user", None)],
-            &[("client-id", IT)],
+            &[("client-id", CLIENT)],
             &[("client-id", None)],
         ];
         for (level, bytes) in LEVELS.iter().zip((10_000..).step_by(1000)) {
@@ -183,17 +183,17 @@ impl Scenes {
         }
         let mut throttle_times = Vec::new();
         for level in LEVELS {
-            thread::sleep(APPLIED);
+            thread::sleep(APPLY_DELAY);
             throttle_times.push(produce(&mut self.connect("it")?, 250_000)?);
             set(setup, level, KEY, None)?;
         }
         Ok(measured("throttle times by level", vec![], throttle_times))
     }
 
-    fn connections(self, setup: &mut Wire) -> Result<Measured, String> {
+    fn connections(self, setup: &mut Wire) -> Result<Measurement, String> {
         let address = &[("ip", Some("127.0.0.1"))];
         set(setup, address, "connection_creation_rate", Some(1.0))?;
-        thread::sleep(APPLIED);
+        thread::sleep(APPLY_DELAY);
         let closed_after = |_| {
             let begun = Instant::now();
             let response = self.connect("setup")?.call(8, &MetadataRequest::default());

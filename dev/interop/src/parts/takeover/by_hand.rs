@@ -4,7 +4,7 @@ use std::fs;
 
 use super::{OldBroker, use_old};
 use crate::parts::java;
-use crate::parts::server::{End, Maker, Server, command_of};
+use crate::parts::server::{End, Vendor, Server, command_of};
 use crate::parts::zookeeper::{NEW, ZooKeeper, tool, wait};
 
 pub fn run() -> Result<(), String> {
@@ -34,8 +34,8 @@ pub fn run() -> Result<(), String> {
     let output = tool(&[&words[..], &more].concat())?;
     zookeeper.go()?;
 
-    let command = command_of(java::KAFKA, Maker::Kafka, &file)?;
-    let new = Server::spawn(Maker::Kafka, command, old.port, &dir.join("new.log"))?;
+    let command = command_of(java::KAFKA, Vendor::Kafka, &file)?;
+    let new = Server::spawn(Vendor::Kafka, command, old.port, &dir.join("new.log"))?;
     let used = use_new(&at, &output);
     used.map_err(|reason| format!("{reason}\n{}", new.log_tail()))?;
     println!("  Apache Kafka 4 goes on where 3.9.2 stopped");

@@ -9,7 +9,7 @@ use crate::parts::zookeeper::{OLD, ZooKeeper, tool};
 
 const ROUNDS: u32 = 12;
 /// The kill hits earlier steps on a slow machine and later steps on a fast one.
-const LATER: Duration = Duration::from_millis(40);
+const DELAY_STEP: Duration = Duration::from_millis(40);
 
 pub fn run() -> Result<(), String> {
     let temp_dir = milena_testkit::temp_dir();
@@ -29,7 +29,7 @@ pub fn run() -> Result<(), String> {
         copy(&saved, &live)?;
         zookeeper.come_back()?;
         node.start_milena()?;
-        std::thread::sleep(LATER * round);
+        std::thread::sleep(DELAY_STEP * round);
         match round % 2 {
             0 => {
                 node.kill()?;

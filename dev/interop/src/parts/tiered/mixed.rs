@@ -5,17 +5,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::super::java;
 use super::super::quorum::cluster::{Cluster, Roles, tool};
-use super::super::server::{End, Maker};
+use super::super::server::{End, Vendor};
 use super::topic::{EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, Topic};
 use super::{entries, objects, plugin_cluster, with_extension};
 
 const KAFKA: u16 = 1;
 const MILENA: u16 = 2;
 const CONTROLLER: u16 = 3;
-const NODES: [(u16, Maker, Roles); 3] = [
-    (KAFKA, Maker::Kafka, Roles::Broker),
-    (MILENA, Maker::Milena, Roles::Broker),
-    (CONTROLLER, Maker::Milena, Roles::Controller),
+const NODES: [(u16, Vendor, Roles); 3] = [
+    (KAFKA, Vendor::Kafka, Roles::Broker),
+    (MILENA, Vendor::Milena, Roles::Broker),
+    (CONTROLLER, Vendor::Milena, Roles::Controller),
 ];
 
 pub fn run() -> Result<(), String> {

@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use super::java;
 use super::quorum::cluster::{Cluster, Roles, Voters};
-use super::server::{End, Maker};
+use super::server::{End, Vendor};
 use topic::Topic;
 
-use Maker::{Kafka, Milena};
+use Vendor::{Kafka, Milena};
 
 /// The last release that has all the classes that the plugin needs.
 const RELEASE: &str = "4.3.1";
@@ -75,7 +75,7 @@ fn upload_and_read(cluster: &Cluster, topic: &mut Topic, bucket: &Path) -> Resul
 }
 
 /// Returns formatted nodes with the properties of the plugin. Every broker has a replica of the metadata topic.
-fn plugin_cluster(nodes: &[(u16, Maker, Roles)], bucket: &Path) -> Result<Cluster, String> {
+fn plugin_cluster(nodes: &[(u16, Vendor, Roles)], bucket: &Path) -> Result<Cluster, String> {
     let plugin = java::script(&[RELEASE, "plugin"])?;
     let keys = java::root().join("crates/storage/tiered/testdata");
     let (plugin, keys, bucket) = (plugin.trim(), keys.display(), bucket.display());

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::super::quorum::cluster::{Cluster, Roles, Voters};
-use super::super::server::{End, Maker};
+use super::super::server::{End, Vendor};
 use super::super::{java, python};
 use super::topic::{EARLIEST_LOCAL, LATEST, LATEST_TIERED, Topic};
 use super::{FAST, NODE};
@@ -98,7 +98,7 @@ fn node_on_minio() -> Result<(), String> {
     let [port] = milena_testkit::free_ports();
     let store = minio(&["properties", &port.to_string()])?;
     let backoff = "remote.log.manager.task.retry.backoff.max.ms=1000";
-    let mut cluster = Cluster::new(true, &[(NODE, Maker::Milena, Roles::Both)])
+    let mut cluster = Cluster::new(true, &[(NODE, Vendor::Milena, Roles::Both)])
         .with(format!("{FAST}{store}{backoff}\n"));
     cluster.format(NODE, Voters::Static)?;
     outage(&mut cluster, directory.path(), port).map_err(|reason| cluster.report(&reason))?;

@@ -9,7 +9,7 @@ use std::time::Instant;
 use crate::parts::{examples, java};
 
 #[derive(Clone, Copy, Debug)]
-pub enum By {
+pub enum CopierKind {
     /// Apache Kafka's TransactionalMessageCopier.
     Java,
     Librdkafka,
@@ -17,10 +17,10 @@ pub enum By {
     Streams,
 }
 
-impl By {
+impl CopierKind {
     fn start(self, bootstrap: &str, dir: &Path) -> Result<Child, String> {
         match self {
-            By::Java => {
+            CopierKind::Java => {
                 let mut command = Command::new(java::root().join("dev/interop/apache-kafka"));
                 command.args([java::KAFKA, "tool", "kafka-transactional-message-copier"]);
                 command.args(["--broker-list", bootstrap, "--input-topic", "in"]);
@@ -29,13 +29,13 @@ impl By {
                 command.args(["--use-group-metadata", "--transactional-id", "copier"]);
                 spawn(command)
             }
-            By::Librdkafka => {
+            CopierKind::Librdkafka => {
                 let mut command = Command::new(examples::python()?);
                 command.arg(java::root().join("dev/interop/python/copier.py"));
                 command.args([bootstrap, "in", "copiers", "copier"]);
                 spawn(command)
             }
-            By::Streams => {
+            CopierKind::Streams => {
                 let state = dir.join("streams").display().to_string();
                 let words = [bootstrap, "in", "copiers", "copier", &state];
                 java::start_piped("StreamsCopy", java::KAFKA, &words)
@@ -66,7 +66,7 @@ pub enum Progress {
 
 impl Copier {
     /// Copies the topic `in` to `in-copy`. `dir` is the copier's working directory.
-    pub fn start(by: By, bootstrap: &str, dir: &Path) -> Result<Copier, String> {
+    pub fn start(by: CopierKind, bootstrap: &str, dir: &Path) -> Result<Copier, String> {
         let mut child = by.start(bootstrap, dir)?;
         let stdout = child.stdout.take().ok_or("no pipe from the copier")?;
         let lines = lines_of(stdout);

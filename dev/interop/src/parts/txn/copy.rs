@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use milena_base::Prng;
 
-use super::copier::{By, Copier, Progress};
+use super::copier::{CopierKind, Copier, Progress};
 use super::dirs::place;
 use crate::parts::java;
-use crate::parts::place::Place;
-use crate::parts::server::{End, Maker, Server};
+use crate::parts::place::NodeDir;
+use crate::parts::server::{End, Vendor, Server};
 
-const ALL: [By; 3] = [By::Librdkafka, By::Streams, By::Java];
+const ALL: [CopierKind; 3] = [CopierKind::Librdkafka, CopierKind::Streams, CopierKind::Java];
 const PARTITIONS: u64 = 4;
 /// About how long a transaction of the copier takes.
 const TRANSACTION_MS: u64 = 40;
-const IN_TIME: Duration = Duration::from_secs(300);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy)]
 struct Size {
@@ -44,9 +44,9 @@ fn each(size: Size) -> Result<(), String> {
         .try_for_each(|by| run(by, size).map_err(|reason| format!("{by:?}: {reason}")))
 }
 
-fn run(by: By, size: Size) -> Result<(), String> {
+fn run(by: CopierKind, size: Size) -> Result<(), String> {
     let place = place()?;
-    place.format(Maker::Milena)?;
+    place.format(Vendor::Milena)?;
     let mut run = Run {
         by,
         size,
@@ -54,7 +54,7 @@ fn run(by: By, size: Size) -> Result<(), String> {
         bootstrap: place.bootstrap(),
         place,
         copied: 0,
-        deadline: Instant::now() + IN_TIME,
+        deadline: Instant::now() + WAIT_TIMEOUT,
     };
     let server = run.start()?;
     let records = size.records;
@@ -70,9 +70,9 @@ fn run(by: By, size: Size) -> Result<(), String> {
 }
 
 struct Run {
-    by: By,
+    by: CopierKind,
     size: Size,
-    place: Place,
+    place: NodeDir,
     log: std::path::PathBuf,
     bootstrap: String,
     /// The progress that killed copiers reported. It may omit their last transactions.
@@ -82,7 +82,7 @@ struct Run {
 
 /// The outcome of following a copier.
 #[derive(PartialEq, Eq)]
-enum Left {
+enum CopierState {
     Running,
     Done,
 }
@@ -90,7 +90,7 @@ enum Left {
 impl Run {
     fn start(&self) -> Result<Server, String> {
         Server::start(
-            Maker::Milena,
+            Vendor::Milena,
             &self.place.properties(),
             self.place.port,
             &self.log,
@@ -117,7 +117,7 @@ impl Run {
         let faults = 2 * self.size.rounds;
         for fault in 0..faults {
             let until = self.size.records * (fault + 1) / (faults + 1);
-            if self.follow(&mut copier, until)? == Left::Done {
+            if self.follow(&mut copier, until)? == CopierState::Done {
                 return Err(format!("all was copied before the kill at {until} records"));
             }
             // Kill at a random point within a transaction, not always between two.
@@ -136,22 +136,22 @@ impl Run {
             }
         }
         match self.follow(&mut copier, u64::MAX)? {
-            Left::Done => Ok(server),
-            Left::Running => Err("the copier did not end".into()),
+            CopierState::Done => Ok(server),
+            CopierState::Running => Err("the copier did not end".into()),
         }
     }
 
     /// Waits until `until` records, or all records, are copied.
-    fn follow(&self, copier: &mut Copier, until: u64) -> Result<Left, String> {
+    fn follow(&self, copier: &mut Copier, until: u64) -> Result<CopierState, String> {
         while self.copied + copier.copied < until {
             let progress = copier.next(self.deadline);
             let so_far = self.copied + copier.copied;
             match progress.map_err(|reason| format!("{reason}, after {so_far} records"))? {
                 Progress::Copied(count) => copier.copied = count,
-                Progress::Done => return Ok(Left::Done),
+                Progress::Done => return Ok(CopierState::Done),
             }
         }
-        Ok(Left::Running)
+        Ok(CopierState::Running)
     }
 
     fn check(&self) -> Result<(), String> {

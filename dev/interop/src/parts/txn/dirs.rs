@@ -5,11 +5,11 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use super::Clients;
-use crate::parts::place::Place;
-use crate::parts::server::{End, Maker, Server};
+use crate::parts::place::NodeDir;
+use crate::parts::server::{End, Vendor, Server};
 
 /// Additional properties for small topics and quick transaction completion.
-const MORE: &str = "\
+const PROPERTIES: &str = "\
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=4
@@ -17,25 +17,25 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 broker.session.timeout.ms=1000
 broker.heartbeat.interval.ms=200
 ";
-const IN_TIME: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a node directory that is configured for transactions.
-pub fn place() -> Result<Place, String> {
-    let place = Place::standalone()?;
+pub fn place() -> Result<NodeDir, String> {
+    let place = NodeDir::standalone()?;
     let file = OpenOptions::new().append(true).open(place.properties());
-    let written = file.and_then(|mut file| file.write_all(MORE.as_bytes()));
+    let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
     written.map_err(|e| e.to_string())?;
     Ok(place)
 }
 
 pub fn run() -> Result<(), String> {
     for (first, second, end) in [
-        (Maker::Milena, Maker::Kafka, End::Killed),
-        (Maker::Kafka, Maker::Milena, End::Clean),
+        (Vendor::Milena, Vendor::Kafka, End::Killed),
+        (Vendor::Kafka, Vendor::Milena, End::Clean),
     ] {
         let place = place()?;
         place.format(first)?;
-        let mut journey = Journey { place, lives: 0 };
+        let mut journey = Scenario { place, lives: 0 };
         journey
             .run(first, second, end)
             .map_err(|reason| format!("from {first:?} ({end:?}) to {second:?}: {reason}"))?;
@@ -46,19 +46,19 @@ pub fn run() -> Result<(), String> {
     Ok(())
 }
 
-struct Journey {
-    place: Place,
+struct Scenario {
+    place: NodeDir,
     lives: usize,
 }
 
-impl Journey {
-    fn start(&mut self, maker: Maker) -> Result<Server, String> {
+impl Scenario {
+    fn start(&mut self, maker: Vendor) -> Result<Server, String> {
         self.lives += 1;
         let log = self.place.root.path().join(format!("{}.log", self.lives));
         Server::start(maker, &self.place.properties(), self.place.port, &log)
     }
 
-    fn run(&mut self, first: Maker, second: Maker, end: End) -> Result<(), String> {
+    fn run(&mut self, first: Vendor, second: Vendor, end: End) -> Result<(), String> {
         let server = self.start(first)?;
         let mut clients = Clients::start(&self.place.bootstrap())?;
         let with_log =
@@ -158,7 +158,7 @@ fn back(clients: &mut Clients) -> Result<(), String> {
 
 /// Polls until the command returns the expected reply.
 pub fn eventually(clients: &mut Clients, command: &str, expected: &str) -> Result<(), String> {
-    let deadline = Instant::now() + IN_TIME;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let output = clients.request(command)?;
         if output == expected {

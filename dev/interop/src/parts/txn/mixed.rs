@@ -6,11 +6,11 @@ use std::io::Write;
 use super::Clients;
 use super::dirs::eventually;
 use crate::parts::quorum::cluster::{Cluster, Roles, Voters};
-use crate::parts::server::{End, Maker};
+use crate::parts::server::{End, Vendor};
 
 /// Ids enough for each broker to coordinate some.
 const IDS: usize = 8;
-const MORE: &str = "\
+const PROPERTIES: &str = "\
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=8
@@ -19,14 +19,14 @@ group.initial.rebalance.delay.ms=0
 
 pub fn run() -> Result<(), String> {
     let nodes = [
-        (1, Maker::Milena, Roles::Both),
-        (2, Maker::Kafka, Roles::Broker),
+        (1, Vendor::Milena, Roles::Both),
+        (2, Vendor::Kafka, Roles::Broker),
     ];
     let mut cluster = Cluster::new(true, &nodes);
     for (id, ..) in nodes {
         cluster.format(id, Voters::Static)?;
         let file = OpenOptions::new().append(true).open(cluster.properties(id));
-        let written = file.and_then(|mut file| file.write_all(MORE.as_bytes()));
+        let written = file.and_then(|mut file| file.write_all(PROPERTIES.as_bytes()));
         written.map_err(|e| e.to_string())?;
         cluster.launch(id)?;
     }

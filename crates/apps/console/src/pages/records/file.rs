@@ -8,12 +8,12 @@ use milena_client::consumer::ConsumerRecord;
 use milena_web::{Body, Response};
 use serde_json::{Value, json};
 
-use super::filter::{From, RecordFilter};
+use super::filter::{StartPosition, RecordFilter};
 use super::search::Search;
 use super::transactions::Outcome;
 use crate::queries;
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const PAGE: Page = Page {
     path: "/topics/{}/records.jsonl",
@@ -21,14 +21,14 @@ pub const PAGE: Page = Page {
     show: |visit| Box::pin(show(visit)),
 };
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let name = visit.names[0].clone();
     let topic = queries::topic(&mut visit.client, &name).await?;
     let mut filter = RecordFilter::of(&visit)?;
     let part = visit.field("part").to_owned();
     if !part.is_empty() {
         let offset = visit.field("offset");
-        filter.from = From::Offset(
+        filter.from = StartPosition::Offset(
             offset
                 .parse()
                 .map_err(|_| PageError::wrong(format!("{offset:?} is not a valid offset.")))?,
@@ -41,7 +41,7 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     if !part.is_empty() {
         return one(&mut search, &name, &part, &from).await;
     }
-    if from == From::Live {
+    if from == StartPosition::Live {
         return Err(PageError::wrong("A live view cannot be downloaded."));
     }
     let lines = Body::made(|pieces| async move {
@@ -56,15 +56,15 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
         Ok(())
     });
     let response = Response::new(200, "application/x-ndjson", lines);
-    Ok(Shown::Other(named(response, &format!("{name}.jsonl"))))
+    Ok(PageResponse::Other(named(response, &format!("{name}.jsonl"))))
 }
 
 /// The key or value of the record at an offset.
-async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Result<Shown, PageError> {
+async fn one(search: &mut Search, topic: &str, part: &str, from: &StartPosition) -> Result<PageResponse, PageError> {
     let deleted = || PageError::not_there("This record no longer exists.");
     let record = search.next().await?.map_err(|_| deleted())?;
     // If it was deleted, the search finds a later one.
-    if *from != From::Offset(record.offset) {
+    if *from != StartPosition::Offset(record.offset) {
         return Err(deleted());
     }
     if record.omitted_bytes.is_some() {
@@ -79,7 +79,7 @@ async fn one(search: &mut Search, topic: &str, part: &str, from: &From) -> Resul
         record.value
     };
     let response = Response::new(200, "application/octet-stream", bytes.unwrap_or_default());
-    Ok(Shown::Other(named(response, &file)))
+    Ok(PageResponse::Other(named(response, &file)))
 }
 
 /// Topic names contain only characters that are valid in an HTTP header.

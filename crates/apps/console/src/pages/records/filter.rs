@@ -4,9 +4,9 @@ use milena_base::UtcTime;
 use milena_client::now_millis;
 
 use crate::page_error::PageError;
-use crate::visit::Visit;
+use crate::visit::PageContext;
 
-pub const FROM: [(&str, &str); 5] = [
+pub const START_POSITIONS: [(&str, &str); 5] = [
     ("newest", "Newest"),
     ("oldest", "Oldest"),
     ("offset", "Offset"),
@@ -17,7 +17,7 @@ const DAY_MS: i64 = 86_400_000;
 
 /// Where a search begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum From {
+pub enum StartPosition {
     /// Backwards from the end, or from offsets of single partitions.
     Newest(Vec<(i32, i64)>),
     Oldest,
@@ -33,7 +33,7 @@ pub enum From {
 /// The search criteria. An empty text matches everything.
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
-    pub from: From,
+    pub from: StartPosition,
     pub partition: Option<i32>,
     pub key: String,
     pub value: String,
@@ -41,7 +41,7 @@ pub struct RecordFilter {
 }
 
 impl RecordFilter {
-    pub fn of(visit: &Visit) -> Result<RecordFilter, PageError> {
+    pub fn of(visit: &PageContext) -> Result<RecordFilter, PageError> {
         let partition = match visit.field("partition") {
             "" => None,
             text => Some(
@@ -60,7 +60,7 @@ impl RecordFilter {
     }
 
     pub fn is_from_the_beginning(&self) -> bool {
-        self.partition.is_none() && !matches!(self.from, From::Live)
+        self.partition.is_none() && !matches!(self.from, StartPosition::Live)
     }
 
     /// The partition and offset for the console consumer, if the start can be expressed that way.
@@ -69,29 +69,29 @@ impl RecordFilter {
             return Default::default();
         };
         let offset = match &self.from {
-            From::Offset(offset) => offset.to_string(),
-            From::Offsets(all) => all
+            StartPosition::Offset(offset) => offset.to_string(),
+            StartPosition::Offsets(all) => all
                 .first()
                 .map_or("0".into(), |(_, offset)| offset.to_string()),
-            From::Live => "latest".into(),
-            From::Newest(_) | From::Oldest | From::Time(_) => "earliest".into(),
+            StartPosition::Live => "latest".into(),
+            StartPosition::Newest(_) | StartPosition::Oldest | StartPosition::Time(_) => "earliest".into(),
         };
         (partition.to_string(), offset)
     }
 }
 
-fn from(from: &str, at: &str, now: i64) -> Result<From, PageError> {
+fn from(from: &str, at: &str, now: i64) -> Result<StartPosition, PageError> {
     Ok(match from {
-        "oldest" => From::Oldest,
-        "live" => From::Live,
-        "offset" if at.contains(':') => From::Offsets(offsets(at)?),
-        "offset" => From::Offset(
+        "oldest" => StartPosition::Oldest,
+        "live" => StartPosition::Live,
+        "offset" if at.contains(':') => StartPosition::Offsets(offsets(at)?),
+        "offset" => StartPosition::Offset(
             at.parse()
                 .map_err(|_| PageError::wrong(format!("{at:?} is not a valid offset.")))?,
         ),
-        "time" => From::Time(time(at, now)?),
-        _ if at.contains(':') => From::Newest(offsets(at)?),
-        _ => From::Newest(Vec::new()),
+        "time" => StartPosition::Time(time(at, now)?),
+        _ if at.contains(':') => StartPosition::Newest(offsets(at)?),
+        _ => StartPosition::Newest(Vec::new()),
     })
 }
 
@@ -179,13 +179,13 @@ mod tests {
     #[test]
     fn start_positions_are_parsed() {
         let read = |kind, at| from(kind, at, 0).ok();
-        assert_eq!(read("", ""), Some(From::Newest(vec![])));
-        assert_eq!(read("offset", "17"), Some(From::Offset(17)));
+        assert_eq!(read("", ""), Some(StartPosition::Newest(vec![])));
+        assert_eq!(read("offset", "17"), Some(StartPosition::Offset(17)));
         assert_eq!(
             read("offset", "0:17,1:25"),
-            Some(From::Offsets(vec![(0, 17), (1, 25)]))
+            Some(StartPosition::Offsets(vec![(0, 17), (1, 25)]))
         );
-        assert_eq!(read("newest", "0:17"), Some(From::Newest(vec![(0, 17)])));
+        assert_eq!(read("newest", "0:17"), Some(StartPosition::Newest(vec![(0, 17)])));
         assert_eq!((read("offset", "x"), read("offset", "0:x")), (None, None));
     }
 }

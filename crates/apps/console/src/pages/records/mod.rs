@@ -14,19 +14,19 @@ use std::io;
 
 use maud::{Markup, html};
 use milena_protocol::metadata_response::MetadataResponseTopic;
-use milena_web::{Pairs, Pieces, path};
+use milena_web::{Pairs, ChunkSender, path};
 
 use super::topic::tabs;
 use crate::queries;
 use crate::parts::{bytes, choice, count, field, many, search as search_form, error_banner};
 use crate::schemas;
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
-use filter::{FROM, RecordFilter};
-use render::{FORMS, Form};
-use search::{End, Search};
+use crate::visit::{Page, PageResponse, PageContext};
+use filter::{START_POSITIONS, RecordFilter};
+use render::{FORMATS, Format};
+use search::{StopReason, Search};
 
-const HERE: &str = "records";
+const TAB: &str = "records";
 pub const PAGE: Page = Page {
     path: "/topics/{}/records",
     name: None,
@@ -40,12 +40,12 @@ const TABLE: &str = "<div class=\"scrolls\" tabindex=\"0\"><table class=\"record
 const LINK_BYTES_MAX: usize = 4000;
 const TABLE_END: &str = "</tbody></table></div>";
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let name = visit.names[0].clone();
     let topic = queries::topic(&mut visit.client, &name).await?;
     let filter = RecordFilter::of(&visit)?;
-    let form = Form::of(visit.field("as"));
-    let decodes = matches!(form, Form::Any | Form::Json);
+    let form = Format::of(visit.field("as"));
+    let decodes = matches!(form, Format::Auto | Format::Json);
     let registry = if decodes {
         schemas::url(&visit.session)
     } else {
@@ -59,25 +59,25 @@ async fn show(mut visit: Visit) -> Result<Shown, PageError> {
     let search = Search::begin(visit.client, visit.session, &topic, filter).await?;
     let search = search.decoding(decodes);
     let head = html! {
-        (tabs(&name, HERE))
+        (tabs(&name, TAB))
         div.filters { (fields) }
         div.toolbar.slim { (line) (download(&search, &name, &query)) }
     };
-    let grow = move |pieces: Pieces| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
+    let grow = move |pieces: ChunkSender| -> std::pin::Pin<Box<dyn Future<Output = io::Result<()>>>> {
         Box::pin(async move {
             pieces.send(head.into_string()).await?;
             found(search, &name, form, &query, &pieces).await
         })
     };
-    Ok(Shown::Growing(title, Box::new(grow)))
+    Ok(PageResponse::Streamed(title, Box::new(grow)))
 }
 
 async fn found(
     mut search: Search,
     topic: &str,
-    form: Form,
+    form: Format,
     query: &Pairs,
-    pieces: &Pieces,
+    pieces: &ChunkSender,
 ) -> io::Result<()> {
     pieces.send(TABLE).await?;
     let ended = loop {
@@ -98,7 +98,7 @@ async fn found(
     pieces.send(below.into_string()).await
 }
 
-fn fields(visit: &Visit, name: &str, topic: &MetadataResponseTopic) -> Markup {
+fn fields(visit: &PageContext, name: &str, topic: &MetadataResponseTopic) -> Markup {
     let mut numbers: Vec<i32> = topic.partitions.iter().map(|p| p.partition_index).collect();
     numbers.sort_unstable();
     let numbers: Vec<String> = numbers.iter().map(i32::to_string).collect();
@@ -108,20 +108,20 @@ fn fields(visit: &Visit, name: &str, topic: &MetadataResponseTopic) -> Markup {
             .iter()
             .map(|number| (number.as_str(), number.as_str())),
     );
-    let page = path(&["topics", name, HERE]);
+    let page = path(&["topics", name, TAB]);
     let fields = html! {
-        (choice("Start at", "from", &FROM, visit.field("from")))
+        (choice("Start at", "from", &START_POSITIONS, visit.field("from")))
         (field("Offset or time", "at", visit.field("at"), "17, 15m, 2026-12-24 18:00"))
         (choice("Partition", "partition", &partitions, visit.field("partition")))
         (field("Key contains", "key", visit.field("key"), ""))
         (field("Value contains", "value", visit.field("value"), ""))
         (field("Header contains", "header", visit.field("header"), "name: value"))
-        (choice("Format", "as", &FORMS, visit.field("as")))
+        (choice("Format", "as", &FORMATS, visit.field("as")))
     };
     search_form(&page, "Show", fields)
 }
 
-fn line(visit: &Visit, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
+fn line(visit: &PageContext, topic: &str, filter: &RecordFilter, registry: &str) -> Markup {
     let (partition, offset) = filter.single_start();
     let beginning = if filter.is_from_the_beginning() {
         "yes"
@@ -168,20 +168,20 @@ fn download(search: &Search, topic: &str, query: &Pairs) -> Markup {
 }
 
 /// The progress of the search, and a link that continues it.
-fn summary(search: &Search, end: End, topic: &str, query: &Pairs) -> Markup {
+fn summary(search: &Search, end: StopReason, topic: &str, query: &Pairs) -> Markup {
     let scanned = &search.scanned;
-    let page = path(&["topics", topic, HERE]);
+    let page = path(&["topics", topic, TAB]);
     let further = search.further();
     let further = further.map(|start| format!("{page}?{}", starting_at(query, start).encode()));
     html! {
         p role="status" {
             (many(scanned.found, "record")) " found in " (count(scanned.records as i64)) " scanned (" (bytes(scanned.bytes as i64)) "). "
             @match end {
-                End::All => "There are no more records.",
-                End::Enough => "There may be more records.",
-                End::Limit => "The search reached its limit.",
+                StopReason::Exhausted => "There are no more records.",
+                StopReason::PageFull => "There may be more records.",
+                StopReason::Limit => "The search reached its limit.",
             }
-            @if let (Some(further), End::Enough | End::Limit) = (further, end) { " " a.button href=(further) { "Continue" } }
+            @if let (Some(further), StopReason::PageFull | StopReason::Limit) = (further, end) { " " a.button href=(further) { "Continue" } }
         }
     }
 }

@@ -14,9 +14,9 @@ use crate::queries;
 use crate::parts::{Button, field, form, hidden, long_field, switch, error_banner};
 use crate::schemas;
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit, new_client};
+use crate::visit::{Page, PageResponse, PageContext, new_client};
 
-const HERE: &str = "new-record";
+const TAB: &str = "new-record";
 pub const PAGE: Page = Page {
     path: "/topics/{}/new-record",
     name: None,
@@ -24,29 +24,29 @@ pub const PAGE: Page = Page {
 };
 
 /// The console producer reads `headers|key|value`. A colon would split a key that is JSON.
-const LINE: &str = "--topic {topic}[?value-subject  --schema-registry {registry} --logical-types]\
+const ARGUMENTS: &str = "--topic {topic}[?value-subject  --schema-registry {registry} --logical-types]\
                     [ --reader-property value.subject={value-subject}]\
                     [ --reader-property value.message={value-message}][ --reader-property key.subject={key-subject}]\
                     [?headers  --reader-property parse.headers=true --reader-property headers.delimiter='|']\
                     [?key  --reader-property parse.key=true --reader-property key.separator='|']\
                     [?null  --reader-property null.marker=NULL] <<< [?headers {headers}'|'][?key {key}'|'][?null NULL][!null {value}]";
 
-async fn show(mut visit: Visit) -> Result<Shown, PageError> {
+async fn show(mut visit: PageContext) -> Result<PageResponse, PageError> {
     let name = visit.names[0].clone();
     queries::topic(&mut visit.client, &name).await?;
     if visit.form.is_none() {
-        return Shown::page(name.clone(), page(&visit, &name, html! {}).await);
+        return PageResponse::page(name.clone(), page(&visit, &name, html! {}).await);
     }
     match produce(&visit, &name).await {
         Err(error) => {
             let body = page(&visit, &name, error_banner(&error)).await;
-            Ok(Shown::Rejected(error.status, name, body))
+            Ok(PageResponse::Rejected(error.status, name, body))
         }
         done => done,
     }
 }
 
-async fn page(visit: &Visit, topic: &str, message: Markup) -> Markup {
+async fn page(visit: &PageContext, topic: &str, message: Markup) -> Markup {
     let registry = schemas::url(&visit.session);
     let (key_subject, value_subject) = (
         subject(visit, topic, "key").await,
@@ -75,16 +75,16 @@ async fn page(visit: &Visit, topic: &str, message: Markup) -> Markup {
     ];
     values
         .extend(["key", "headers", "null", "value-message"].map(|name| (name, visit.field(name))));
-    let line = visit.tools.line("kafka-console-producer", LINE, &values);
+    let line = visit.tools.line("kafka-console-producer", ARGUMENTS, &values);
     html! {
-        (tabs(topic, HERE))
+        (tabs(topic, TAB))
         (message)
-        (form(visit, &path(&["topics", topic, HERE]), Button::Does("Send"), fields, line))
+        (form(visit, &path(&["topics", topic, TAB]), Button::Normal("Send"), fields, line))
     }
 }
 
 /// The subject whose latest schema encodes the key or the value. A new form has the topic's own subject, if it exists.
-async fn subject(visit: &Visit, topic: &str, part: &str) -> String {
+async fn subject(visit: &PageContext, topic: &str, part: &str) -> String {
     let (None, Some(registry)) = (&visit.form, schemas::resolver(&visit.session)) else {
         return visit.field(&format!("{part}-subject")).to_owned();
     };
@@ -95,7 +95,7 @@ async fn subject(visit: &Visit, topic: &str, part: &str) -> String {
     found.map(|_| subject).unwrap_or_default()
 }
 
-async fn produce(visit: &Visit, topic: &str) -> Result<Shown, PageError> {
+async fn produce(visit: &PageContext, topic: &str) -> Result<PageResponse, PageError> {
     let encode = async |part: &str, text: Option<&str>| {
         let Some(text) = text else {
             return Ok(None);

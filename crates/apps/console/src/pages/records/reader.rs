@@ -21,7 +21,7 @@ const PROPERTIES: [(&str, &str); 4] = [
 /// The console runs in the broker's process, so it does not decompress larger records into memory.
 const RECORD_BYTES_MAX: usize = 32 << 20;
 /// How often the reader checks whether it has reached the end.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Reader {
     consumer: Consumer,
@@ -51,7 +51,7 @@ impl Reader {
             if self.is_at_end() || Instant::now() >= until {
                 return Ok(None);
             }
-            let soon = until.min(Instant::now() + LOOK);
+            let soon = until.min(Instant::now() + POLL_INTERVAL);
             let Some(record) = self.consumer.next(soon).await? else {
                 continue;
             };

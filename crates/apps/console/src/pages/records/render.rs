@@ -10,7 +10,7 @@ use super::transactions::Outcome;
 use super::unescape::unescaped;
 use crate::parts::{bytes, many, time};
 
-pub const FORMS: [(&str, &str); 4] = [
+pub const FORMATS: [(&str, &str); 4] = [
     ("", "auto"),
     ("text", "text"),
     ("json", "JSON"),
@@ -24,27 +24,27 @@ const PREVIEW_BYTES_MAX: usize = 400;
 const PREVIEW_HEX_MAX: usize = 48;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
+pub enum Format {
     /// Detected from the content.
-    Any,
+    Auto,
     Text,
     Json,
     Hex,
 }
 
-impl Form {
-    pub fn of(name: &str) -> Form {
+impl Format {
+    pub fn of(name: &str) -> Format {
         match name {
-            "text" => Form::Text,
-            "json" => Form::Json,
-            "hex" => Form::Hex,
-            _ => Form::Any,
+            "text" => Format::Text,
+            "json" => Format::Json,
+            "hex" => Format::Hex,
+            _ => Format::Auto,
         }
     }
 }
 
 /// A row of the table of records. It has one line, which expands to the whole record.
-pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form: Form) -> Markup {
+pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form: Format) -> Markup {
     let (key, value) = (record.key.as_deref(), record.value.as_deref());
     html! {
         tr.aborted[outcome == Some(Outcome::Aborted)] {
@@ -66,7 +66,7 @@ pub fn row(topic: &str, record: &ConsumerRecord, outcome: Option<Outcome>, form:
                         dt { "Value" } dd { (part(topic, record, "value", value, form)) }
                         @for header in &record.headers {
                             dt { code { (header.name()) } }
-                            dd { (header.value.as_deref().map_or_else(null, |value| block(value, Form::Any))) }
+                            dd { (header.value.as_deref().map_or_else(null, |value| block(value, Format::Auto))) }
                         }
                         @if let Some(outcome) = outcome { dt { "Transaction" } dd { (outcome.name()) } }
                     }
@@ -92,7 +92,7 @@ fn null() -> Markup {
 }
 
 /// The beginning of a key or value. The style sheet keeps it on one line.
-fn preview(content: Option<&[u8]>, form: Form) -> Markup {
+fn preview(content: Option<&[u8]>, form: Format) -> Markup {
     let Some(content) = content else {
         return null();
     };
@@ -106,7 +106,7 @@ fn preview(content: Option<&[u8]>, form: Form) -> Markup {
 }
 
 /// The lines of a hex dump must not wrap.
-fn block(content: &[u8], form: Form) -> Markup {
+fn block(content: &[u8], form: Format) -> Markup {
     html! { pre.hex[is_hex(content, form)] { (text(content, form)) } }
 }
 
@@ -116,7 +116,7 @@ fn part(
     record: &ConsumerRecord,
     name: &str,
     content: Option<&[u8]>,
-    form: Form,
+    form: Format,
 ) -> Markup {
     let Some(content) = content else {
         return null();
@@ -141,27 +141,27 @@ fn part(
 }
 
 /// Formats bytes for display, and truncates long content.
-fn text(content: &[u8], form: Form) -> String {
+fn text(content: &[u8], form: Format) -> String {
     if is_hex(content, form) {
         return hex(content);
     }
     let plain = || String::from_utf8_lossy(&content[..content.len().min(TEXT_MAX)]).into_owned();
-    let json = (form != Form::Text).then(|| indented(content)).flatten();
+    let json = (form != Format::Text).then(|| indented(content)).flatten();
     readable(&json.unwrap_or_else(plain), form)
 }
 
 /// Unescapes text that starts like JSON, which may be truncated. The format `text` shows it as it is stored.
-fn readable(text: &str, form: Form) -> String {
-    if form != Form::Text && text.trim_start().starts_with(['{', '[', '"']) {
+fn readable(text: &str, form: Format) -> String {
+    if form != Format::Text && text.trim_start().starts_with(['{', '[', '"']) {
         unescaped(text)
     } else {
         text.to_owned()
     }
 }
 
-fn is_hex(content: &[u8], form: Form) -> bool {
+fn is_hex(content: &[u8], form: Format) -> bool {
     let cut = &content[..content.len().min(TEXT_MAX)];
-    form == Form::Hex || form == Form::Any && !is_text(cut, content.len() > cut.len())
+    form == Format::Hex || form == Format::Auto && !is_text(cut, content.len() > cut.len())
 }
 
 /// Whether it is UTF-8 without control characters. Truncation may have split the last character.
@@ -261,12 +261,12 @@ mod tests {
 
     #[test]
     fn the_format_is_detected_from_the_content() {
-        let any = |content: &[u8]| text(content, Form::Any);
+        let any = |content: &[u8]| text(content, Format::Auto);
         assert_eq!(any(b"a\tb"), "a\tb");
         let json = br#"{"a" : [1.10,{ },[ ]] , "b\"{,":12345678901234567890123}"#;
         let lines = "{\n  \"a\": [\n    1.10,\n    {},\n    []\n  ],\n  \"b\\\"{,\": 12345678901234567890123\n}";
         assert_eq!(any(json), lines);
-        assert_eq!(text(json, Form::Text).as_bytes(), json);
+        assert_eq!(text(json, Format::Text).as_bytes(), json);
         assert_eq!(any(b"{no json}"), "{no json}");
         assert_eq!(
             any(b"\0A"),

@@ -11,11 +11,11 @@ use milena_protocol::metadata_response::MetadataResponseTopic;
 use milena_registry::resolver::Resolver;
 use tokio::time::Instant;
 
-use super::filter::{From, RecordFilter};
+use super::filter::{StartPosition, RecordFilter};
 use super::reader::Reader;
 use super::transactions::{Outcome, Transactions};
 use super::unescape::unescaped;
-use crate::queries::{Partition, Time, offsets};
+use crate::queries::{Partition, OffsetSpec, offsets};
 use crate::schemas;
 use crate::session::Session;
 use crate::page_error::PageError;
@@ -24,19 +24,19 @@ use crate::page_error::PageError;
 const FOUND_MAX: usize = 50;
 /// Bytes of keys, values and headers.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-const TIME_MAX: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// A live view times out, because the user may have left it open.
-const LIVE_MAX: Duration = Duration::from_secs(30 * 60);
+const LIVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// A backward search starts with this many records per partition, and quadruples that for each window.
 const WINDOW: i64 = FOUND_MAX as i64;
 /// The search yields to other requests after this many records.
-const AT_ONCE: usize = 256;
+const YIELD_INTERVAL: usize = 256;
 
 /// Why a search has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
-    All,
-    Enough,
+pub enum StopReason {
+    Exhausted,
+    PageFull,
     Limit,
 }
 
@@ -75,7 +75,7 @@ enum Direction {
 /// The start offset of each partition.
 async fn starts(
     client: &mut Client,
-    from: &From,
+    from: &StartPosition,
     begins: &BTreeMap<Partition, i64>,
     end_offsets: &BTreeMap<Partition, i64>,
 ) -> Result<BTreeMap<Partition, i64>, PageError> {
@@ -88,20 +88,20 @@ async fn starts(
         own.map(|(_, offset)| *offset)
     };
     Ok(match from {
-        From::Newest(before) => {
+        StartPosition::Newest(before) => {
             let high =
                 |(p, end): (&Partition, &i64)| within((p, end), of(before, p).unwrap_or(*end));
             end_offsets.iter().map(high).collect()
         }
-        From::Oldest => begins.clone(),
-        From::Offset(offset) => end_offsets.iter().map(|own| within(own, *offset)).collect(),
-        From::Offsets(all) => {
+        StartPosition::Oldest => begins.clone(),
+        StartPosition::Offset(offset) => end_offsets.iter().map(|own| within(own, *offset)).collect(),
+        StartPosition::Offsets(all) => {
             let start = |(p, end): (&Partition, &i64)| within((p, end), of(all, p).unwrap_or(*end));
             end_offsets.iter().map(start).collect()
         }
-        From::Time(time) => {
+        StartPosition::Time(time) => {
             let partitions: Vec<Partition> = end_offsets.keys().cloned().collect();
-            let found = offsets(client, &partitions, Time::At(*time)).await?;
+            let found = offsets(client, &partitions, OffsetSpec::At(*time)).await?;
             // If all records are older, the partition has no match.
             let start = |(p, end): (&Partition, &i64)| match found.get(p) {
                 Some(offset) if *offset >= 0 => (p.clone(), *offset),
@@ -109,7 +109,7 @@ async fn starts(
             };
             end_offsets.iter().map(start).collect()
         }
-        From::Live => end_offsets.clone(),
+        StartPosition::Live => end_offsets.clone(),
     })
 }
 
@@ -129,12 +129,12 @@ impl Search {
                 "The topic {name} has no such partition."
             )));
         }
-        let begins = offsets(&mut client, &partitions, Time::Beginning).await?;
-        let end_offsets = offsets(&mut client, &partitions, Time::End).await?;
+        let begins = offsets(&mut client, &partitions, OffsetSpec::Beginning).await?;
+        let end_offsets = offsets(&mut client, &partitions, OffsetSpec::End).await?;
         let at = starts(&mut client, &filter.from, &begins, &end_offsets).await?;
-        let is_live = filter.from == From::Live;
+        let is_live = filter.from == StartPosition::Live;
         let way = match filter.from {
-            From::Newest(_) => Direction::Backwards {
+            StartPosition::Newest(_) => Direction::Backwards {
                 window: WINDOW,
                 ready: BTreeMap::new(),
                 highs: at.clone(),
@@ -150,7 +150,7 @@ impl Search {
             begins,
             at,
             way,
-            until: Instant::now() + if is_live { LIVE_MAX } else { TIME_MAX },
+            until: Instant::now() + if is_live { LIVE_TIMEOUT } else { TIMEOUT },
             schemas: None,
             transactions: Transactions::new(client),
             scanned: Scanned::default(),
@@ -164,9 +164,9 @@ impl Search {
     }
 
     /// The next matching record, or the reason why the search ended.
-    pub async fn next(&mut self) -> Result<Result<ConsumerRecord, End>, PageError> {
-        if self.scanned.found >= FOUND_MAX && self.filter.from != From::Live {
-            return Ok(Err(End::Enough));
+    pub async fn next(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
+        if self.scanned.found >= FOUND_MAX && self.filter.from != StartPosition::Live {
+            return Ok(Err(StopReason::PageFull));
         }
         let found = match &self.way {
             Direction::Forwards(_) => self.next_forwards().await?,
@@ -174,7 +174,7 @@ impl Search {
         };
         // A live view must not show records that arrive after its user has logged out.
         if self.session.is_closed() {
-            return Ok(Err(End::Limit));
+            return Ok(Err(StopReason::Limit));
         }
         if let Ok(record) = &found {
             self.scanned.found += 1;
@@ -202,8 +202,8 @@ impl Search {
     /// The parameters `from` and `at` that continue the search at its current offsets.
     pub fn further(&self) -> Option<(&'static str, String)> {
         let from = match self.filter.from {
-            From::Live => return None,
-            From::Newest(_) => "newest",
+            StartPosition::Live => return None,
+            StartPosition::Newest(_) => "newest",
             _ => "offset",
         };
         let offsets = self
@@ -215,16 +215,16 @@ impl Search {
 
     fn is_over_limit(&self) -> bool {
         Instant::now() >= self.until
-            || self.scanned.bytes > BYTES_MAX && self.filter.from != From::Live
+            || self.scanned.bytes > BYTES_MAX && self.filter.from != StartPosition::Live
     }
 
-    async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, End>, PageError> {
+    async fn next_forwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             if self.is_over_limit() {
-                return Ok(Err(End::Limit));
+                return Ok(Err(StopReason::Limit));
             }
             let Direction::Forwards(reader) = &mut self.way else {
-                return Ok(Err(End::All));
+                return Ok(Err(StopReason::Exhausted));
             };
             let (mut next, is_at_end) = (reader.next(self.until).await?, reader.is_at_end());
             if let Some(record) = &mut next {
@@ -236,16 +236,16 @@ impl Search {
                     let own = (record.topic, record.partition);
                     self.at.insert(own, record.offset + 1);
                 }
-                None if is_at_end => return Ok(Err(End::All)),
+                None if is_at_end => return Ok(Err(StopReason::Exhausted)),
                 None => {}
             }
         }
     }
 
-    async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, End>, PageError> {
+    async fn next_backwards(&mut self) -> Result<Result<ConsumerRecord, StopReason>, PageError> {
         loop {
             let Direction::Backwards { ready, highs, .. } = &mut self.way else {
-                return Ok(Err(End::All));
+                return Ok(Err(StopReason::Exhausted));
             };
             let time = |(_, found): &(&Partition, &mut VecDeque<ConsumerRecord>)| {
                 found.front().map(|record| record.timestamp)
@@ -262,10 +262,10 @@ impl Search {
             if highs.iter().all(|(partition, high)| {
                 self.begins.get(partition).is_none_or(|begin| high <= begin)
             }) {
-                return Ok(Err(End::All));
+                return Ok(Err(StopReason::Exhausted));
             }
             if self.is_over_limit() {
-                return Ok(Err(End::Limit));
+                return Ok(Err(StopReason::Limit));
             }
             self.read_window().await?;
         }
@@ -329,7 +329,7 @@ impl Search {
         self.scanned.records += 1;
         self.scanned.bytes +=
             key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len) + headers.sum::<usize>();
-        if self.scanned.records.is_multiple_of(AT_ONCE) {
+        if self.scanned.records.is_multiple_of(YIELD_INTERVAL) {
             tokio::task::yield_now().await;
         }
         let in_headers = || {

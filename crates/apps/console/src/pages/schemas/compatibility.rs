@@ -8,7 +8,7 @@ use super::JSON_HEADER;
 use crate::parts::{Button, choice, form};
 use crate::schemas::Api;
 use crate::page_error::PageError;
-use crate::visit::{Shown, Visit};
+use crate::visit::{PageResponse, PageContext};
 
 const LEVELS: [&str; 7] = [
     "BACKWARD",
@@ -38,7 +38,7 @@ pub async fn level(api: &Api, subject: Option<&str>) -> Result<String, PageError
 
 /// The form that the page at `path` passes to [`change`].
 pub fn level_form(
-    visit: &Visit,
+    visit: &PageContext,
     api: &Api,
     subject: Option<&str>,
     level: &str,
@@ -48,15 +48,15 @@ pub fn level_form(
     let arguments = format!(r#"-X PUT {JSON_HEADER} -d '{{"compatibility": "{level}"}}'"#);
     let line = api.curl(&arguments, &config_path(subject));
     let fields = choice("Compatibility level", "level", &options, level);
-    form(visit, path, Button::Does("Set level"), fields, line)
+    form(visit, path, Button::Normal("Set level"), fields, line)
 }
 
 pub async fn change(
-    visit: &Visit,
+    visit: &PageContext,
     api: &Api,
     subject: Option<&str>,
     path: &str,
-) -> Result<Shown, PageError> {
+) -> Result<PageResponse, PageError> {
     let level = visit.field("level");
     if !LEVELS.contains(&level) {
         return Err(PageError::wrong(format!(

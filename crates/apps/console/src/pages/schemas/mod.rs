@@ -14,7 +14,7 @@ use crate::parts::{
 };
 use crate::schemas::Api;
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
 pub const LIST: Page = Page {
     path: "/schemas",
@@ -34,13 +34,13 @@ const INDENTED_BYTES_MAX: usize = 256 * 1024;
 const PAIRS_MAX: usize = 1 << 20;
 
 const JSON_HEADER: &str = "-H 'Content-Type: application/json'";
-const TABS: [(&str, &str); 2] = [("", "Versions"), (register::HERE, "New version")];
+const TABS: [(&str, &str); 2] = [("", "Versions"), (register::TAB, "New version")];
 
 fn tabs(subject: &str, here: &str) -> Markup {
     parts::tabs("This subject", &["schemas", subject], &TABS, here)
 }
 
-async fn list(visit: Visit) -> Result<Shown, PageError> {
+async fn list(visit: PageContext) -> Result<PageResponse, PageError> {
     let api = Api::required(&visit.session)?;
     if visit.form.is_some() {
         return compatibility::change(&visit, &api, None, LIST.path).await;
@@ -77,7 +77,7 @@ async fn list(visit: Visit) -> Result<Shown, PageError> {
             (compatibility::level_form(&visit, &api, None, &level, LIST.path))
         }
     };
-    Shown::page("Schemas", body)
+    PageResponse::page("Schemas", body)
 }
 
 async fn row(api: &Api, subject: &str) -> Vec<Markup> {
@@ -92,7 +92,7 @@ async fn row(api: &Api, subject: &str) -> Vec<Markup> {
     ]
 }
 
-async fn subject(visit: Visit) -> Result<Shown, PageError> {
+async fn subject(visit: PageContext) -> Result<PageResponse, PageError> {
     let (api, name) = (Api::required(&visit.session)?, &visit.names[0]);
     let page = path(&["schemas", name]);
     if visit.form.is_some() {
@@ -124,7 +124,7 @@ async fn subject(visit: Visit) -> Result<Shown, PageError> {
         h2 { "Compatibility" }
         (compatibility::level_form(&visit, &api, Some(name), &level, &page))
     };
-    Shown::page(name, body)
+    PageResponse::page(name, body)
 }
 
 /// The latest version if `number` is empty.

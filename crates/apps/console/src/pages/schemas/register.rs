@@ -9,9 +9,9 @@ use super::{JSON_HEADER, format, schema_text, tabs, version};
 use crate::parts::{Button, choice, field, form, long_field, second_button, error_banner};
 use crate::schemas::Api;
 use crate::page_error::PageError;
-use crate::visit::{Page, Shown, Visit};
+use crate::visit::{Page, PageResponse, PageContext};
 
-pub const HERE: &str = "new-version";
+pub const TAB: &str = "new-version";
 pub const NEW_VERSION: Page = Page {
     path: "/schemas/{}/new-version",
     name: None,
@@ -41,7 +41,7 @@ struct Draft {
 }
 
 impl Draft {
-    fn submitted(visit: &Visit) -> Draft {
+    fn submitted(visit: &PageContext) -> Draft {
         let subject = visit
             .names
             .first()
@@ -91,7 +91,7 @@ impl Draft {
     }
 }
 
-async fn show(visit: Visit) -> Result<Shown, PageError> {
+async fn show(visit: PageContext) -> Result<PageResponse, PageError> {
     let api = Api::required(&visit.session)?;
     let draft = match visit.names.first() {
         Some(subject) if visit.form.is_none() => Draft::latest(&api, subject).await?,
@@ -108,14 +108,14 @@ async fn show(visit: Visit) -> Result<Shown, PageError> {
     let title = visit.names.first().map_or("New schema", String::as_str);
     let body = |message: Markup| {
         html! {
-            @if let Some(subject) = visit.names.first() { (tabs(subject, HERE)) }
+            @if let Some(subject) = visit.names.first() { (tabs(subject, TAB)) }
             (message)
             (editor(&visit, &api, &draft))
         }
     };
     match result {
-        Ok(verdict) => Shown::page(title, body(verdict)),
-        Err(error) => Ok(Shown::Rejected(
+        Ok(verdict) => PageResponse::page(title, body(verdict)),
+        Err(error) => Ok(PageResponse::Rejected(
             error.status,
             title.into(),
             body(error_banner(&error)),
@@ -123,9 +123,9 @@ async fn show(visit: Visit) -> Result<Shown, PageError> {
     }
 }
 
-fn editor(visit: &Visit, api: &Api, draft: &Draft) -> Markup {
+fn editor(visit: &PageContext, api: &Api, draft: &Draft) -> Markup {
     let (action, subject) = match visit.names.first() {
-        Some(subject) => (path(&["schemas", subject, HERE]), subject.as_str()),
+        Some(subject) => (path(&["schemas", subject, TAB]), subject.as_str()),
         None => (NEW_SUBJECT.path.to_owned(), "SUBJECT"),
     };
     let fields = html! {
@@ -138,7 +138,7 @@ fn editor(visit: &Visit, api: &Api, draft: &Draft) -> Markup {
     };
     let target = format!("{}/versions", subject_path(subject));
     let line = api.curl(&format!("{JSON_HEADER} -d @request.json"), &target);
-    form(visit, &action, Button::Does("Register"), fields, line)
+    form(visit, &action, Button::Normal("Register"), fields, line)
 }
 
 async fn register(api: &Api, draft: &Draft) -> Result<String, PageError> {

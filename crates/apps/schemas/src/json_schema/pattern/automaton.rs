@@ -202,7 +202,7 @@ impl Search<'_> {
             Assertion::Start => at == 0,
             Assertion::End => at == self.text.len(),
             Assertion::Boundary(expected) => (is_word(true) != is_word(false)) == expected,
-            Assertion::Look(index, expected) => self.results[index][at] == expected,
+            Assertion::LookAround(index, expected) => self.results[index][at] == expected,
         }
     }
 }

@@ -22,7 +22,7 @@ pub enum Assertion {
     /// `\b` if true, and `\B` if false.
     Boundary(bool),
     /// Whether the look-around with this index must match.
-    Look(usize, bool),
+    LookAround(usize, bool),
 }
 
 pub struct Parsed {
@@ -197,7 +197,7 @@ impl<'a> Parser<'a> {
             return Some(inner);
         };
         self.looks.push((inner, !look.contains('<')));
-        Some(Expression::Assertion(Assertion::Look(
+        Some(Expression::Assertion(Assertion::LookAround(
             self.looks.len() - 1,
             look.ends_with('='),
         )))

@@ -8,7 +8,7 @@ use milena_admin::snapshot::Broker;
 
 use crate::doctor::cluster::Cluster;
 
-const ABOUT: &str = "addresses";
+const SUBJECT: &str = "addresses";
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
     let bootstrap = &cluster.bootstrap;
@@ -16,13 +16,13 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
         let (id, address) = (broker.id, &broker.address);
         if is_loopback(&address.host) && !is_loopback(&bootstrap.host) && broker.reached.is_ok() {
             report.problem(
-                ABOUT,
+                SUBJECT,
                 format!("Broker {id} advertises the loopback address {address}, which remote clients cannot use."),
                 "Set its advertised.listeners to an address that clients can reach, and restart it.",
             );
         } else if is_translated(cluster, broker) {
             report.advice(
-                ABOUT,
+                SUBJECT,
                 format!(
                     "Broker {id} advertises its local address {address}, but was reached at {bootstrap}. It is behind \
                      NAT or a published port, so other clients may not reach it."
@@ -45,7 +45,7 @@ fn ipv6_only(cluster: &Cluster, report: &mut Report) {
         {
             let address = &probed.listener.address;
             report.problem(
-                ABOUT,
+                SUBJECT,
                 format!(
                     "Broker {id} accepts connections to {address} only over IPv6, but Java clients use the IPv4 \
                      address of that host."
@@ -91,7 +91,7 @@ fn other_listeners(cluster: &Cluster, report: &mut Report) {
     if !unreachable.is_empty() {
         let listeners = abbreviated(unreachable);
         report.not_checked(
-            ABOUT,
+            SUBJECT,
             format!(
                 "{listeners} cannot be reached from here; run the doctor where its clients run"
             ),

@@ -7,7 +7,7 @@ use milena_tls::Certificate;
 use crate::doctor::cluster::Cluster;
 use milena_admin::health::Report;
 
-const ABOUT: &str = "certificates";
+const SUBJECT: &str = "certificates";
 const DAY_SECONDS: i64 = 86_400;
 const PROBLEM_DAYS: i64 = 7;
 const ADVICE_DAYS: i64 = 30;
@@ -16,7 +16,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
     let now = cluster.snapshot.taken_ms / 1000;
     for (id, probe) in &cluster.probes {
         if let Err(reason) = &probe.listeners {
-            report.not_checked(ABOUT, reason);
+            report.not_checked(SUBJECT, reason);
         }
         for probed in probe.listeners.iter().flatten() {
             let listener = format!("{} of broker {id}", probed.listener.name);
@@ -24,7 +24,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
                 Some(Ok(certificates)) => certificates
                     .iter()
                     .for_each(|one| check_validity(&listener, one, now, report)),
-                Some(Err(reason)) => report.not_checked(ABOUT, format!("{listener}: {reason}")),
+                Some(Err(reason)) => report.not_checked(SUBJECT, format!("{listener}: {reason}")),
                 None => {}
             }
         }
@@ -39,13 +39,13 @@ fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &
     let days = (certificate.expires_at - now).div_euclid(DAY_SECONDS);
     let remedy = "Put a new certificate into the keystore. Then set ssl.keystore.location again with kafka-configs, or restart the broker.";
     if certificate.expires_at < now {
-        report.problem(ABOUT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
+        report.problem(SUBJECT, format!("The certificate {subject} of listener {listener} expired on {end_date}: clients reject it."), remedy);
     } else if certificate.begins > now {
         let message = format!(
             "The certificate {subject} of listener {listener} is not valid yet: clients reject it."
         );
         report.problem(
-            ABOUT,
+            SUBJECT,
             message,
             "Check the clock of this machine and the certificate's start date.",
         );
@@ -54,9 +54,9 @@ fn check_validity(listener: &str, certificate: &Certificate, now: i64, report: &
             "The certificate {subject} of listener {listener} expires in {days} days, on {end_date}."
         );
         if days < PROBLEM_DAYS {
-            report.problem(ABOUT, message, remedy);
+            report.problem(SUBJECT, message, remedy);
         } else {
-            report.advice(ABOUT, message, remedy);
+            report.advice(SUBJECT, message, remedy);
         }
     }
 }
@@ -71,7 +71,7 @@ pub fn of_file(config: &NodeConfig, report: &mut Report) {
                 .iter()
                 .for_each(|one| check_validity(listener, one, now, report)),
             Err(reason) => report.problem(
-                ABOUT,
+                SUBJECT,
                 format!("Listener {listener} has no readable certificate: {reason}."),
                 "Correct its ssl.keystore settings.",
             ),

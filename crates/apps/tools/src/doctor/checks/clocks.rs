@@ -5,7 +5,7 @@ use milena_admin::health::Report;
 
 use crate::doctor::cluster::Cluster;
 
-const ABOUT: &str = "clocks";
+const SUBJECT: &str = "clocks";
 const SKEW_MS_MAX: i64 = 5_000;
 /// A broker that has died may remain unfenced for this long.
 const FENCING_MS_MAX: i64 = 30_000;
@@ -51,7 +51,7 @@ fn check_skew(node: &str, ahead_ms: i64, report: &mut Report) {
     if ahead_ms.abs() > SKEW_MS_MAX {
         let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
         report.problem(
-            ABOUT,
+            SUBJECT,
             format!(
                 "The clock of {node} is {} s {direction} the local clock.",
                 ahead_ms.abs() / 1000

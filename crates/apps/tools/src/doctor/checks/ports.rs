@@ -7,7 +7,7 @@ use milena_config::NodeConfig;
 use crate::doctor::machine::Server;
 use milena_admin::health::Report;
 
-const ABOUT: &str = "ports";
+const SUBJECT: &str = "ports";
 /// A local port accepts or refuses a connection immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -24,12 +24,12 @@ pub fn check(config: &NodeConfig, server: Server, report: &mut Report) {
         };
         match (server, is_listening) {
             (Server::Stopped, true) => report.problem(
-                ABOUT,
+                SUBJECT,
                 format!("Port {port} of listener {} is in use by another program.", endpoint.listener),
                 format!("`{}` shows which. Stop that program, or change the listener's port.", owner_command(port)),
             ),
             (Server::Running(pid), false) => report.problem(
-                ABOUT,
+                SUBJECT,
                 format!("The server is running (process {pid}) but does not listen on {host}:{port} for listener {}.", endpoint.listener),
                 "It may still be starting, or it may use a different properties file. Check its log.",
             ),
@@ -60,7 +60,7 @@ fn http_ports(config: &NodeConfig, report: &mut Report) {
         let host = local_host(host.trim_matches(['[', ']']));
         if let Some(port) = port.parse().ok().filter(|port| is_taken(host, *port)) {
             report.advice(
-                ABOUT,
+                SUBJECT,
                 format!("Port {port} of {key} is in use by another program, so the node would start without that service."),
                 format!("`{}` shows which. Stop that program, or change {key}.", owner_command(port)),
             );

@@ -7,14 +7,14 @@ use milena_config::{ConfigSource, NodeConfig, Scope, Support, Warning, is_startu
 
 use crate::doctor::cluster::Cluster;
 
-const ABOUT: &str = "properties";
+const SUBJECT: &str = "properties";
 const UNKNOWN: &str = " is not a known configuration key and is ignored";
 
 /// Checks a properties file that has no fatal error.
 pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
     for Warning(warning) in warnings {
         let Some(key) = warning.strip_suffix(UNKNOWN) else {
-            report.advice(ABOUT, format!("{warning}."), "Correct or remove it.");
+            report.advice(SUBJECT, format!("{warning}."), "Correct or remove it.");
             continue;
         };
         let remedy = match nearest(key) {
@@ -22,7 +22,7 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
             None => "Correct or remove it.".to_owned(),
         };
         report.advice(
-            ABOUT,
+            SUBJECT,
             format!("{key} has no effect: there is no such key."),
             remedy,
         );
@@ -39,14 +39,14 @@ pub fn check(config: &NodeConfig, warnings: &[Warning], report: &mut Report) {
     if !inert.is_empty() {
         let has = if inert.len() == 1 { "has" } else { "have" };
         report.advice(
-            ABOUT,
+            SUBJECT,
             format!("{} {has} no effect: Milena does not use this part of Apache Kafka's configuration.", abbreviated(inert)),
             "Remove the keys, unless you may switch back to Apache Kafka.",
         );
     }
     for (weak, strong) in shadowed(set) {
         report.advice(
-            ABOUT,
+            SUBJECT,
             format!("{weak} has no effect because {strong} is also set."),
             "Remove one of them.",
         );
@@ -119,7 +119,7 @@ pub fn stored_without_effect(cluster: &Cluster, command: CommandLine<'_>, report
     for (key, entity) in found {
         let arguments = format!("--alter --entity-type brokers {entity} --delete-config {key}");
         report.advice(
-            ABOUT,
+            SUBJECT,
             format!("The dynamic config {key} has no effect: Milena reads it only from the properties file."),
             format!(
                 "Set it in that file and restart the broker. Then run `{}`.",

@@ -6,7 +6,7 @@ use milena_admin::health::Report;
 use milena_config::NodeConfig;
 use milena_object_store::Settings;
 
-const ABOUT: &str = "remote storage";
+const SUBJECT: &str = "remote storage";
 const BACKUP_INTERVAL: &str = "remote.storage.backup.interval.ms";
 
 pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report: &mut Report) {
@@ -16,7 +16,7 @@ pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report
     if !config.has_remote_storage() {
         if config.long(BACKUP_INTERVAL) >= 0 {
             report.problem(
-                ABOUT,
+                SUBJECT,
                 format!("The server cannot start: {BACKUP_INTERVAL} requires remote storage."),
                 "Set remote.storage.url, or remove the interval.",
             );
@@ -27,11 +27,11 @@ pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report
         Ok(settings) => {
             for warning in &settings.warnings {
                 let message = format!("{}.", warning.trim_end_matches('.'));
-                report.advice(ABOUT, message, "Correct or remove it.");
+                report.advice(SUBJECT, message, "Correct or remove it.");
             }
         }
         Err(error) => report.problem(
-            ABOUT,
+            SUBJECT,
             format!("The server cannot start: {error}."),
             "Correct the setting. If the server gets it from an environment variable, set that for the doctor too.",
         ),

@@ -5,7 +5,7 @@ use milena_config::{NoLoginListener, NodeConfig};
 
 use crate::doctor::cluster::Cluster;
 
-const ABOUT: &str = "services";
+const SUBJECT: &str = "services";
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
     for broker in cluster.snapshot.brokers.values() {
@@ -53,10 +53,10 @@ fn check_node(
         (!is_known).then_some(message)
     };
     if let Some(message) = message("schema.registry.listener", "schema registry", report) {
-        report.problem(ABOUT, message, NoLoginListener::REMEDY);
+        report.problem(SUBJECT, message, NoLoginListener::REMEDY);
     }
     // No client depends on the console, and the container enables it by default.
     if let Some(message) = message("console.listener", "console", report) {
-        report.advice(ABOUT, message, NoLoginListener::REMEDY);
+        report.advice(SUBJECT, message, NoLoginListener::REMEDY);
     }
 }

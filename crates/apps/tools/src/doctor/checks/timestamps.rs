@@ -6,14 +6,14 @@ use milena_admin::health::{Report, abbreviated, counted};
 use crate::doctor::cluster::Cluster;
 use crate::output::timestamp;
 
-const ABOUT: &str = "timestamps";
+const SUBJECT: &str = "timestamps";
 /// Allows for clock skew.
 const TOLERANCE_MS: i64 = 3_600_000;
 
 pub fn check(cluster: &Cluster, report: &mut Report) {
     let mut future = Vec::new();
     for probe in cluster.probes.values() {
-        future.extend(super::successes(ABOUT, &probe.max_timestamps, report));
+        future.extend(super::successes(SUBJECT, &probe.max_timestamps, report));
     }
     future.retain(|(_, time)| *time > cluster.snapshot.taken_ms + TOLERANCE_MS);
     future.sort_by_key(|(_, time)| -time);
@@ -21,7 +21,7 @@ pub fn check(cluster: &Cluster, report: &mut Report) {
         return;
     };
     report.problem(
-        ABOUT,
+        SUBJECT,
         format!(
             "{} records with future timestamps ({}), up to {} UTC. Lookups by time return wrong offsets, and \
              retention.ms may keep the records until then.",

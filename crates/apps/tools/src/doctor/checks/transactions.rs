@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use crate::doctor::cluster::{Cluster, Probed, call};
 use crate::doctor::probe::Probe;
-use crate::transactions::hanging::{Open, hanging};
+use crate::transactions::hanging::{OpenTransaction, hanging};
 use crate::transactions::partitions_of;
 
-const ABOUT: &str = "transactions";
+const SUBJECT: &str = "transactions";
 
 /// Returns the old transactions that no coordinator knows. It fails unless every coordinator responds, because
 /// aborting a transaction that is still alive would break its atomicity.
@@ -22,9 +22,9 @@ pub async fn confirm(
     snapshot: &Snapshot,
     probes: &BTreeMap<i32, Probe>,
     deadline: Instant,
-) -> Probed<Vec<Open>> {
+) -> Probed<Vec<OpenTransaction>> {
     let found = probes.values().flat_map(|probe| &probe.open_transactions);
-    let open: Vec<Open> = found.flatten().flatten().cloned().collect();
+    let open: Vec<OpenTransaction> = found.flatten().flatten().cloned().collect();
     let producers: BTreeSet<i64> = open.iter().map(|open| open.producer.producer_id).collect();
     if producers.is_empty() {
         return Ok(open);
@@ -74,11 +74,11 @@ pub async fn confirm(
 
 pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     for probe in cluster.probes.values() {
-        super::successes(ABOUT, &probe.open_transactions, report);
+        super::successes(SUBJECT, &probe.open_transactions, report);
     }
     let hanging = match &cluster.hanging {
         Ok(hanging) => hanging,
-        Err(reason) => return report.not_checked(ABOUT, reason),
+        Err(reason) => return report.not_checked(SUBJECT, reason),
     };
     let Some(first) = hanging.first() else {
         return;
@@ -87,7 +87,7 @@ pub fn check(cluster: &Cluster, command: CommandLine<'_>, report: &mut Report) {
     let start = first.producer.current_txn_start_offset;
     let abort = format!("abort --topic {topic} --partition {partition} --start-offset {start}");
     report.problem(
-        ABOUT,
+        SUBJECT,
         format!(
             "{} a hanging transaction ({}), which blocks read_committed consumers.",
             counted(hanging.len(), "partition has", "partitions have"),

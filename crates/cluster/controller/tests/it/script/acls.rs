@@ -3,7 +3,7 @@
 use milena_base::acl::{AclOperation, PatternType, Permission, ResourceType};
 use milena_protocol::*;
 
-use super::{Script, Words, response_of, error};
+use super::{Script, Args, response_of, error};
 
 /// Parses a name, or a numeric code that may have no name.
 macro_rules! code {
@@ -43,7 +43,7 @@ impl Script {
     }
 
     /// A filter: `type=TOPIC pattern=MATCH name=t principal=User:a host=* operation=READ permission=DENY`.
-    pub(super) fn delete_acls(&mut self, words: &Words) -> String {
+    pub(super) fn delete_acls(&mut self, words: &Args) -> String {
         let text = |key| words.keyed.get(key).map(|text| Str::copy(text));
         let given = |key| words.keyed.get(key).copied().unwrap_or("ANY");
         let filter = delete_acls_request::DeleteAclsFilter {
@@ -64,7 +64,7 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    pub(super) fn create_token(&mut self, words: &Words) -> String {
+    pub(super) fn create_token(&mut self, words: &Args) -> String {
         let renewer = |name: &str| {
             let (kind, name) = name.split_once(':').unwrap();
             create_delegation_token_request::CreatableRenewers {
@@ -101,7 +101,7 @@ impl Script {
     }
 
     /// `renew 0 for=1000`; the number is that of the token.
-    pub(super) fn renew_token(&mut self, words: &Words) -> String {
+    pub(super) fn renew_token(&mut self, words: &Args) -> String {
         let request = RenewDelegationTokenRequest {
             hmac: self.hmac(words),
             renew_period_ms: words.number("for").unwrap_or(-1),
@@ -113,7 +113,7 @@ impl Script {
         self.decision_text(&[fact], &decision)
     }
 
-    pub(super) fn expire_token(&mut self, words: &Words) -> String {
+    pub(super) fn expire_token(&mut self, words: &Args) -> String {
         let request = ExpireDelegationTokenRequest {
             hmac: self.hmac(words),
             expiry_time_period_ms: words.number("for").unwrap_or(-1),
@@ -125,7 +125,7 @@ impl Script {
         self.decision_text(&[fact], &decision)
     }
 
-    fn hmac(&self, words: &Words) -> bytes::Bytes {
+    fn hmac(&self, words: &Args) -> bytes::Bytes {
         let number: usize = words.plain[0].parse().unwrap();
         let known = self.tokens.get(number).cloned();
         known.unwrap_or_else(|| bytes::Bytes::from_static(b"no such token"))

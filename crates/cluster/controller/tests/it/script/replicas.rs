@@ -2,10 +2,10 @@
 
 use milena_protocol::*;
 
-use super::{Script, Words, response_of, error, ids, topic_partition};
+use super::{Script, Args, response_of, error, ids, topic_partition};
 
 impl Script {
-    pub(super) fn assign_dir(&mut self, words: &Words) -> String {
+    pub(super) fn assign_dir(&mut self, words: &Args) -> String {
         use assign_replicas_to_dirs_request::*;
         let broker_id = words.number("broker").unwrap() as i32;
         let mut topics = Vec::new();
@@ -39,7 +39,7 @@ impl Script {
         self.decision_text(&facts, &decision)
     }
 
-    pub(super) fn elect_leaders(&mut self, words: &Words) -> String {
+    pub(super) fn elect_leaders(&mut self, words: &Args) -> String {
         use elect_leaders_request::TopicPartitions;
         let requested = words.plain.iter().filter(|w| w.contains('-'));
         let topics = requested.map(|word| {
@@ -71,7 +71,7 @@ impl Script {
     }
 
     /// `alpha-0 to=2,3` or `alpha-0 cancel`.
-    pub(super) fn reassign(&mut self, words: &Words) -> String {
+    pub(super) fn reassign(&mut self, words: &Args) -> String {
         use alter_partition_reassignments_request::*;
         let (topic, partition_index) = topic_partition(words.plain[0]);
         let partition = ReassignablePartition {

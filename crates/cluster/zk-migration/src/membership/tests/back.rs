@@ -30,7 +30,7 @@ fn taken_over(zookeeper: &Shared) -> Image {
         takes_remote_storage: false,
         now: Timestamp(0),
     };
-    let taken = look(&mut Visitor::new(zookeeper), CLUSTER, &options);
+    let taken = look(&mut SimClient::new(zookeeper), CLUSTER, &options);
     let mut image = Image::default();
     for record in &taken.expect("nothing is in its way").records {
         image.replay(record).expect("it is metadata");
@@ -39,7 +39,7 @@ fn taken_over(zookeeper: &Shared) -> Image {
 }
 
 fn put(zookeeper: &Shared, path: &str, config: &str) {
-    let mut old = Visitor::new(zookeeper);
+    let mut old = SimClient::new(zookeeper);
     let (parent, _) = path.rsplit_once('/').expect("it is a path");
     old.make(parent).expect("it is made");
     let text = format!(r#"{{"version":1,"config":{{{config}}}}}"#);
@@ -70,7 +70,7 @@ fn rollback_keeps_old_passwords_and_keys_but_not_deleted_ones() {
     let mut image = taken_over(&zookeeper);
     let mut mirror = Mirror::default();
     let mut sync = |image: &Image| {
-        let mut tree = Visitor::new(&zookeeper);
+        let mut tree = SimClient::new(&zookeeper);
         while mirror.step(&mut tree, image, false).expect("it answers") {}
         let listed = zookeeper.borrow().listed();
         assert!(!format!("{listed:?}").contains("geheim"));
@@ -106,14 +106,14 @@ fn epochs_and_producer_ids_never_decrease() {
     old_machine(1).run(&zookeeper);
     image.provenance.epoch = Epoch(40);
     image.provenance.offset = Offset(1000);
-    let runs = write_final_metadata(&mut Visitor::new(&zookeeper), CLUSTER, Some(&image));
-    assert!(matches!(runs, Err(MembershipError::Waits(_))), "{runs:?}");
+    let runs = write_final_metadata(&mut SimClient::new(&zookeeper), CLUSTER, Some(&image));
+    assert!(matches!(runs, Err(MembershipError::Retriable(_))), "{runs:?}");
     zookeeper.borrow_mut().end_all_sessions();
-    let mut tree = Visitor::new(&zookeeper);
+    let mut tree = SimClient::new(&zookeeper);
     let before = zookeeper.borrow().listed();
     for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
         let result = write_final_metadata(&mut tree, cluster, image);
-        assert!(matches!(result, Err(MembershipError::Refused(_))), "{result:?}");
+        assert!(matches!(result, Err(MembershipError::Rejected(_))), "{result:?}");
     }
     assert_eq!(zookeeper.borrow().listed(), before);
     write_final_metadata(&mut tree, CLUSTER, Some(&image)).expect("no node is running");

@@ -29,7 +29,7 @@ type Files = BTreeMap<String, Vec<u8>>;
 
 pub(super) fn old_zookeeper() -> Shared {
     let zookeeper = zookeeper();
-    let mut old = Visitor::new(&zookeeper);
+    let mut old = SimClient::new(&zookeeper);
     let id = String::from_utf8(nodes::cluster_id(CLUSTER)).expect("it is text");
     for (path, data) in [(nodes::CLUSTER_ID, &*id)].iter().chain(NODES) {
         let (parent, _) = path.rsplit_once('/').expect("it is a path");
@@ -143,7 +143,7 @@ fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool
     };
     let mut members = Vec::new();
     for _ in 0..4 {
-        let boot = |machine: &Machine| machine.boot(&mut Visitor::new(zookeeper));
+        let boot = |machine: &Machine| machine.boot(&mut SimClient::new(zookeeper));
         members = order.map(boot).into_iter().collect();
         if members.iter().all(Result::is_ok) {
             break;
@@ -158,7 +158,7 @@ fn check_after_death(zookeeper: &Shared, first: &Machine, comes_back_first: bool
 
 #[test]
 fn a_takeover_survives_a_crash_at_each_request() {
-    let mut visitor = Visitor::new(&old_zookeeper());
+    let mut visitor = SimClient::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
@@ -171,8 +171,8 @@ fn a_takeover_survives_a_crash_at_each_request() {
             );
             let (zookeeper, first) = (old_zookeeper(), old_machine(1));
             let before = files(&first);
-            let mut dying = Dying {
-                visitor: Visitor::new(&zookeeper),
+            let mut dying = CrashingClient {
+                visitor: SimClient::new(&zookeeper),
                 nth,
                 is_carried_out,
             };
@@ -203,7 +203,7 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
             let (zookeeper, first) = (old_zookeeper(), old_machine(1));
             let before = files(&first);
             first.disk.crash_at(nth);
-            let mut visitor = Visitor::new(&zookeeper);
+            let mut visitor = SimClient::new(&zookeeper);
             let booted = first.boot(&mut visitor);
             assert!(booted.is_err(), "{what}");
             first.disk.power_cut();
@@ -218,7 +218,7 @@ fn a_takeover_survives_a_power_cut_at_each_write() {
 /// An old broker starts between any two requests. It either keeps the cluster or is fenced; both sides never lead.
 #[test]
 fn an_old_broker_may_start_at_any_time() {
-    let mut visitor = Visitor::new(&old_zookeeper());
+    let mut visitor = SimClient::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
@@ -228,7 +228,7 @@ fn an_old_broker_may_start_at_any_time() {
         let kept = broker.clone();
         let before = move |sent: u32, zookeeper: &Shared| {
             if sent == nth && kept.borrow().is_none() {
-                let mut old = Visitor::new(zookeeper);
+                let mut old = SimClient::new(zookeeper);
                 let registration = br#"{"version":4,"host":"kafka3","port":9092}"#.to_vec();
                 old.create("/brokers/ids/3", Some(registration), Mode::Ephemeral)
                     .expect("it is made");
@@ -239,7 +239,7 @@ fn an_old_broker_may_start_at_any_time() {
             Ok(())
         };
         let machine = old_machine(1);
-        let booted = machine.boot(&mut Visitor::with(&zookeeper, Box::new(before)));
+        let booted = machine.boot(&mut SimClient::with(&zookeeper, Box::new(before)));
         let (session, leads) = broker.borrow().expect("it came");
         match booted {
             Ok(_) => assert!(!leads, "{nth}: both lead"),
@@ -287,7 +287,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
         match set {
             None => zookeeper.borrow_mut().forget(),
             Some((path, data)) => {
-                let mut old = Visitor::new(&zookeeper);
+                let mut old = SimClient::new(&zookeeper);
                 let _ = old.call(Request::Delete {
                     path: path.to_owned(),
                     version: milena_zookeeper::ANY_VERSION,
@@ -306,7 +306,7 @@ fn obstacles_are_reported_and_nothing_is_modified() {
         check_refused(&zookeeper, &machine, Box::new(|_, _| Ok(())), word);
     }
     // An unreadable znode is not treated as empty.
-    let mut visitor = Visitor::new(&old_zookeeper());
+    let mut visitor = SimClient::new(&old_zookeeper());
     old_machine(1)
         .boot(&mut visitor)
         .expect("nothing is in its way");
@@ -349,11 +349,11 @@ fn old_directories_cannot_join_another_cluster() {
 fn check_refused(
     zookeeper: &Shared,
     machine: &Machine,
-    before: milena_zookeeper::simulated::Before,
+    before: milena_zookeeper::simulated::BeforeRequest,
     word: &str,
 ) {
     let known = (zookeeper.borrow().listed(), files(machine));
-    let refused = machine.boot(&mut Visitor::with(zookeeper, before));
+    let refused = machine.boot(&mut SimClient::with(zookeeper, before));
     let reason = refused.expect_err(word).to_string();
     assert!(reason.contains(word), "{reason}");
     let now = files(machine);

@@ -40,8 +40,8 @@ impl Regex {
     /// Whether the whole text matches.
     pub fn matches(&self, text: &str) -> bool {
         let bytes = text.as_bytes();
-        let mut now = Active::new(self.0.len());
-        let mut next = Active::new(self.0.len());
+        let mut now = StateSet::new(self.0.len());
+        let mut next = StateSet::new(self.0.len());
         self.enter(&mut now, 0, bytes, 0);
         for (at, &byte) in bytes.iter().enumerate() {
             next.clear();
@@ -60,7 +60,7 @@ impl Regex {
     }
 
     /// Adds a state and its epsilon closure.
-    fn enter(&self, active: &mut Active, state: usize, text: &[u8], at: usize) {
+    fn enter(&self, active: &mut StateSet, state: usize, text: &[u8], at: usize) {
         let mut waiting = vec![state];
         while let Some(state) = waiting.pop() {
             if !active.add(state) {
@@ -84,14 +84,14 @@ fn is_edge(text: &[u8], at: usize) -> bool {
 }
 
 /// A set of states in insertion order.
-struct Active {
+struct StateSet {
     list: Vec<usize>,
     there: Vec<bool>,
 }
 
-impl Active {
-    fn new(len: usize) -> Active {
-        Active {
+impl StateSet {
+    fn new(len: usize) -> StateSet {
+        StateSet {
             list: Vec::new(),
             there: vec![false; len],
         }
@@ -131,7 +131,7 @@ fn compile(node: &Node, states: &mut Vec<State>) -> Result<(), String> {
                 compile(node, states)?;
             }
         }
-        Node::Either(nodes) => compile_either(nodes, states)?,
+        Node::Alternation(nodes) => compile_either(nodes, states)?,
         Node::Repeat(node, min, max) => compile_repeat(node, *min, *max, states)?,
     }
     Ok(())

@@ -16,7 +16,7 @@ pub(super) enum Node {
     End,
     Word(bool),
     Sequence(Vec<Node>),
-    Either(Vec<Node>),
+    Alternation(Vec<Node>),
     Repeat(Box<Node>, u32, Option<u32>),
 }
 
@@ -71,7 +71,7 @@ impl Parser<'_> {
         }
         Ok(match branches.len() {
             1 => branches.remove(0),
-            _ => Node::Either(branches),
+            _ => Node::Alternation(branches),
         })
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use milena_base::{ErrorCode, Uuid};
-use milena_config::{OwnKey, Owner};
+use milena_config::{ExtensionKey, Owner};
 use milena_controller::ControllerResponse;
 use milena_metadata::ConfigResource;
 use milena_protocol::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -21,14 +21,14 @@ use super::{check_topic, invalid};
 use crate::api::{ResponseFilters, Broker, Caller, Operation, Outbox, Resource, controller_call};
 use crate::events::controller_call::ControllerCallback;
 use crate::view::View;
-use crate::view::configs::Own;
+use crate::view::configs::Overrides;
 use crate::view::loggers::Refusal;
 
 /// The first version with topic ids in the response.
 const IDS_FROM: i16 = 7;
 
 /// The keys of each topic, by its name.
-type Taken = BTreeMap<Str, Vec<CreatableTopicConfig>>;
+type ExtractedConfigs = BTreeMap<Str, Vec<CreatableTopicConfig>>;
 
 /// Removes Milena-specific configs from the request, because an Apache Kafka controller would reject the topic. The
 /// returned value stores them later.
@@ -37,10 +37,10 @@ pub(in crate::api) fn take_from_new_topics(
     caller: &Caller,
     request: &mut CreateTopicsRequest,
 ) -> ResponseFilters {
-    let (mut taken, mut refused) = (Taken::new(), Vec::new());
+    let (mut taken, mut refused) = (ExtractedConfigs::new(), Vec::new());
     request.topics.retain_mut(|topic| {
         let is_ours =
-            |config: &mut CreatableTopicConfig| OwnKey::of(Owner::Topic, &config.name).is_some();
+            |config: &mut CreatableTopicConfig| ExtensionKey::of(Owner::Topic, &config.name).is_some();
         // The last value of a key applies, as for Kafka's own keys.
         let ours = topic.configs.extract_if(.., is_ours);
         let ours: BTreeMap<_, _> = ours.map(|config| (config.name.clone(), config)).collect();
@@ -94,11 +94,11 @@ fn check(
         (code, reason)
     })?;
     let others = topic.configs.iter();
-    let own: Own = others
+    let own: Overrides = others
         .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
         .collect();
     for config in ours {
-        let key = OwnKey::of(Owner::Topic, &config.name).expect("the key is Milena-specific");
+        let key = ExtensionKey::of(Owner::Topic, &config.name).expect("the key is Milena-specific");
         let value = config.value.as_deref();
         let value = value.ok_or_else(|| invalid(format!("{} has no value", key.name)))?;
         key.check(value).map_err(|reason| invalid(reason.0))?;
@@ -112,7 +112,7 @@ fn store(
     view: &View,
     caller: &Caller,
     response: &CreateTopicsResponse,
-    mut taken: Taken,
+    mut taken: ExtractedConfigs,
     out: &mut Outbox,
 ) {
     let mut configs = Vec::new();
@@ -122,7 +122,7 @@ fn store(
             continue;
         }
         configs.extend(ours.into_iter().filter_map(|config| {
-            let key = OwnKey::of(Owner::Topic, &config.name)?;
+            let key = ExtensionKey::of(Owner::Topic, &config.name)?;
             Some(AlterableConfig {
                 name: key.stored(&topic.topic_id.to_string()).into(),
                 value: config.value,
@@ -143,15 +143,15 @@ fn store(
     };
     let caller = caller.for_api(ApiKey::IncrementalAlterConfigs);
     let mut call = controller_call(view, &caller, request, None, ResponseFilters::default());
-    call.callback = Some(Arc::new(Stored));
+    call.callback = Some(Arc::new(LogStoreFailure));
     out.actions.push(view.route(call));
 }
 
 /// The client already has its response, so a failure can only be logged.
 #[derive(Debug)]
-struct Stored;
+struct LogStoreFailure;
 
-impl ControllerCallback for Stored {
+impl ControllerCallback for LogStoreFailure {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         let response = IncrementalAlterConfigsResponse::try_from(response).unwrap_or_default();
         for result in response.responses.iter().filter(|result| result.error_code != 0) {

@@ -7,11 +7,11 @@ use milena_protocol::ProduceResponse;
 
 use crate::events::reply::{Outbox, ReplyTo};
 use crate::partitions::Partitions;
-use crate::waiting::parked::{DelayedOperation, Parked, Place};
+use crate::waiting::parked::{DelayedOperation, Parked, ParkedSlot};
 
 /// A partition that a produce waits for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingAppend {
     pub partition: TopicIdPartition,
     /// The indexes of its topic and partition in the response.
     pub place: (usize, usize),
@@ -21,7 +21,7 @@ pub(super) struct Pending {
     pub until: Offset,
 }
 
-impl Pending {
+impl PendingAppend {
     /// The result of the append, or `None` while it is pending.
     fn outcome(&self, partitions: &Partitions, expired: bool) -> Option<ErrorCode> {
         let Some(hosted) = partitions.hosted(self.partition) else {
@@ -47,11 +47,11 @@ impl Pending {
 
 pub(super) struct ParkedProduce {
     pub to: ReplyTo,
-    pub state: Mutex<(ProduceResponse, Vec<Pending>)>,
+    pub state: Mutex<(ProduceResponse, Vec<PendingAppend>)>,
 }
 
 impl Parked for ParkedProduce {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         let partitions = &place.waiting.partitions;
         let mut state = self.state.lock().expect("no panic while held");
         let (response, pending) = &mut *state;

@@ -9,10 +9,10 @@ use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use milena_protocol::{FetchRequest, ListOffsetsRequest, Records, Request, Str};
 
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 use crate::survey::next_record::{Lookup, NextRecord, Read};
-use crate::survey::{Named, Position, Survey};
+use crate::survey::{NamedPartition, Position, Survey};
 
 /// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ const BATCH_BYTES_MAX: i32 = 64 << 10;
 #[derive(Debug)]
 enum Call {
     EndOffsets,
-    Lookups(Lookup, BTreeMap<Named, i64>),
+    Lookups(Lookup, BTreeMap<NamedPartition, i64>),
 }
 
 /// The in-flight requests.
@@ -46,7 +46,7 @@ impl Calls {
         self.by_tag.is_empty()
     }
 
-    pub fn request_end_offsets(&mut self, of: BrokerId, partitions: Vec<Named>, now: Now, out: &mut Outbox) {
+    pub fn request_end_offsets(&mut self, of: BrokerId, partitions: Vec<NamedPartition>, now: Now, out: &mut Outbox) {
         let request = list_offsets(partitions, LATEST);
         self.call(of, request, Call::EndOffsets, now, out);
     }
@@ -97,7 +97,7 @@ impl Calls {
         let (to, deadline) = (PeerAddress::Broker(of), now.mono + TIMEOUT);
         let call = PeerCall::new(
             to,
-            Lane::Survey,
+            PeerChannel::Survey,
             request,
             deadline,
             Requester::SURVEY,
@@ -139,7 +139,7 @@ impl Calls {
     }
 }
 
-fn list_offsets(partitions: Vec<Named>, timestamp: i64) -> ListOffsetsRequest {
+fn list_offsets(partitions: Vec<NamedPartition>, timestamp: i64) -> ListOffsetsRequest {
     let topics = by_topic(partitions, |(topic, partition)| {
         let partition = ListOffsetsPartition {
             partition_index: partition,
@@ -156,7 +156,7 @@ fn list_offsets(partitions: Vec<Named>, timestamp: i64) -> ListOffsetsRequest {
     }
 }
 
-fn fetch(starts: BTreeMap<Named, i64>, lookup: Lookup) -> FetchRequest {
+fn fetch(starts: BTreeMap<NamedPartition, i64>, lookup: Lookup) -> FetchRequest {
     let topics = by_topic(starts, |((topic, partition), fetch_offset)| {
         let partition = FetchPartition {
             partition,
@@ -184,7 +184,7 @@ fn fetch(starts: BTreeMap<Named, i64>, lookup: Lookup) -> FetchRequest {
     }
 }
 
-fn offsets(response: PeerResponse) -> Vec<(Named, i64)> {
+fn offsets(response: PeerResponse) -> Vec<(NamedPartition, i64)> {
     let mut offsets = Vec::new();
     for topic in response
         .decode::<ListOffsetsRequest>()
@@ -197,7 +197,7 @@ fn offsets(response: PeerResponse) -> Vec<(Named, i64)> {
     offsets
 }
 
-fn fetched(response: PeerResponse) -> Vec<(Named, PartitionData)> {
+fn fetched(response: PeerResponse) -> Vec<(NamedPartition, PartitionData)> {
     let mut fetched = Vec::new();
     for topic in response
         .decode::<FetchRequest>()

@@ -21,21 +21,21 @@ use crate::events::coordinators::{GroupsEvent, TxnEvent};
 use crate::events::mailbox::Mailbox;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
-use crate::events::survey::{SeenGroups, SurveyEvent};
+use crate::events::survey::{SampledGroups, SurveyEvent};
 use crate::survey::load::{LoadHistory, SAMPLE_INTERVAL};
-use crate::survey::{Growth, Named, SharePlace, Survey};
+use crate::survey::{EndOffsetHistory, NamedPartition, SharePosition, Survey};
 use leaders::Calls;
 
 /// Metrics are usually scraped at least once a minute. Surveys stop after three minutes without a scrape.
 const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
-const SURVEY_EVERY: Duration = Duration::from_secs(5);
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// A little less than a minute, so that each minute has a sample.
-const HISTORY_EVERY: Duration = Duration::from_secs(55);
+const HISTORY_INTERVAL: Duration = Duration::from_secs(55);
 /// Surveying many offsets is slow, so the next survey is delayed by one second per this many offsets.
-const OFFSETS_A_SECOND: usize = 20_000;
+const OFFSETS_PER_SECOND: usize = 20_000;
 /// Share groups are surveyed less often, because each partition needs a separate request.
-const SHARES_EVERY: Duration = Duration::from_secs(15);
+const SHARES_INTERVAL: Duration = Duration::from_secs(15);
 /// How long a survey waits for the share coordinators.
 const SHARES_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -50,17 +50,17 @@ pub struct LagSampler {
     next: Instant,
     next_shares: Instant,
     next_load_sample: Instant,
-    shares: Vec<SharePlace>,
+    shares: Vec<SharePosition>,
     open_since: Option<Timestamp>,
     /// The groups of a survey that is waiting for the share coordinators, and its deadline.
-    held: Option<(Instant, Box<SeenGroups>)>,
-    begun: Option<Begun>,
+    held: Option<(Instant, Box<SampledGroups>)>,
+    begun: Option<PendingSurvey>,
     calls: Calls,
     stopped: bool,
 }
 
 /// A survey that waits for other brokers.
-struct Begun {
+struct PendingSurvey {
     survey: Survey,
     /// The previous survey, until the end offsets are known.
     before: Option<Arc<Survey>>,
@@ -73,7 +73,7 @@ impl LagSampler {
         let layers = broker.view.layers();
         let console = layers.current().text("console.listener");
         let (history_until, next) = if console.is_some_and(|at| !at.trim().is_empty()) {
-            (Instant::NEVER, Instant::ZERO + SURVEY_EVERY)
+            (Instant::NEVER, Instant::ZERO + SURVEY_INTERVAL)
         } else {
             (Instant::ZERO, Instant::NEVER)
         };
@@ -131,8 +131,8 @@ impl LagSampler {
             self.broker.surveyed.set(None);
         }
         self.next = match (for_metrics, now.mono < self.history_until) {
-            (true, _) => now.mono + SURVEY_EVERY,
-            (false, true) => now.mono + HISTORY_EVERY,
+            (true, _) => now.mono + SURVEY_INTERVAL,
+            (false, true) => now.mono + HISTORY_INTERVAL,
             (false, false) => {
                 (self.next, self.last) = (Instant::NEVER, None);
                 return self.broker.surveyed.forget_history();
@@ -143,7 +143,7 @@ impl LagSampler {
         }
         let shares = for_metrics && now.mono >= self.next_shares;
         if shares {
-            self.next_shares = now.mono + SHARES_EVERY;
+            self.next_shares = now.mono + SHARES_INTERVAL;
         }
         out.post(TxnEvent::Survey);
         out.post(GroupsEvent::Survey {
@@ -159,7 +159,7 @@ impl LagSampler {
             for topic in &group.topics {
                 let known = topic.partitions.iter();
                 let known = known.filter(|p| p.error_code == 0 && p.start_offset >= 0);
-                self.shares.extend(known.map(|partition| SharePlace {
+                self.shares.extend(known.map(|partition| SharePosition {
                     group: group.group_id.clone(),
                     partition: (topic.topic_name.clone(), partition.partition_index),
                     offset: partition.start_offset,
@@ -169,9 +169,9 @@ impl LagSampler {
         }
     }
 
-    fn begin(&mut self, seen: SeenGroups, now: Now, out: &mut Outbox) {
+    fn begin(&mut self, seen: SampledGroups, now: Now, out: &mut Outbox) {
         let read = seen.offsets.iter().map(OffsetTable::len).sum::<usize>();
-        self.next += Duration::from_secs((read / OFFSETS_A_SECOND) as u64);
+        self.next += Duration::from_secs((read / OFFSETS_PER_SECOND) as u64);
         // Without share groups no request is sent, so no response would replace the previous results.
         if !seen.groups.iter().any(|group| group.kind == "share") {
             self.shares.clear();
@@ -188,7 +188,7 @@ impl LagSampler {
         };
         let before = self.last.take();
         let image = self.broker.view.image();
-        let mut elsewhere: BTreeMap<BrokerId, Vec<Named>> = BTreeMap::new();
+        let mut elsewhere: BTreeMap<BrokerId, Vec<NamedPartition>> = BTreeMap::new();
         for (name, least) in least_offsets(&survey) {
             let Some((id, leader)) = leader_of(&image, &name) else {
                 continue;
@@ -206,7 +206,7 @@ impl LagSampler {
         for (leader, partitions) in elsewhere {
             self.calls.request_end_offsets(leader, partitions, now, out);
         }
-        self.begun = Some(Begun {
+        self.begun = Some(PendingSurvey {
             survey,
             before,
             has_end_offsets: false,
@@ -214,7 +214,7 @@ impl LagSampler {
         self.go_on(now, out);
     }
 
-    fn look_at(&self, id: TopicIdPartition, growth: &mut Growth, now: Now) {
+    fn look_at(&self, id: TopicIdPartition, growth: &mut EndOffsetHistory, now: Now) {
         if let Some(hosted) = self.broker.partitions.hosted(id) {
             growth.saw(hosted.partition.high_watermark().0, now.wall.0);
         }
@@ -264,7 +264,7 @@ fn open_since(shards: &[Transactions]) -> Option<Timestamp> {
 }
 
 /// The partitions that groups consume, each with the lowest offset that any group still has to read.
-fn least_offsets(survey: &Survey) -> BTreeMap<Named, i64> {
+fn least_offsets(survey: &Survey) -> BTreeMap<NamedPartition, i64> {
     let mut least = BTreeMap::new();
     for (name, offset) in survey.positions() {
         let known = least.entry(name).or_insert(offset);
@@ -274,7 +274,7 @@ fn least_offsets(survey: &Survey) -> BTreeMap<Named, i64> {
 }
 
 /// The leader is −1 if the partition has none.
-fn leader_of(image: &Image, (topic, partition): &Named) -> Option<(TopicIdPartition, BrokerId)> {
+fn leader_of(image: &Image, (topic, partition): &NamedPartition) -> Option<(TopicIdPartition, BrokerId)> {
     let topic = image.topics.named(topic)?;
     let leader = topic.partitions.get(partition)?.leader;
     Some((

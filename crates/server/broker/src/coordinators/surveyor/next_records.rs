@@ -13,7 +13,7 @@ use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
 use crate::remote::reads::{ConsumerRead, RemoteRead};
 use crate::survey::next_record::{Lookup, NextRecord, Read};
-use crate::survey::{Named, Position, Survey};
+use crate::survey::{NamedPartition, Position, Survey};
 
 /// The limit for locally led partitions in one survey. The next survey continues with the rest.
 const LOCAL_LOOKUPS_MAX: usize = 10_000;
@@ -24,7 +24,7 @@ const READS_PER_LOOKUP_MAX: usize = 32;
 
 /// Copies the searches of the offsets at which a group still is, unless their partition was truncated.
 pub(super) fn continued(survey: &Survey, before: &Survey) -> BTreeMap<Position, NextRecord> {
-    let end = |survey: &Survey, name: &Named| survey.partitions.get(name)?.end();
+    let end = |survey: &Survey, name: &NamedPartition| survey.partitions.get(name)?.end();
     let kept = survey.positions().filter_map(|position| {
         let next = *before.next_records.get(&position)?;
         (end(survey, &position.0) >= end(before, &position.0)).then_some((position, next))

@@ -12,21 +12,21 @@ use super::Publisher;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::HousekeepingTask;
 
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Unopened {
+pub(super) struct Retries {
     ids: BTreeSet<TopicIdPartition>,
     /// Partitions whose logs are open but whose roles could not be applied.
     left: BTreeSet<TopicIdPartition>,
     again_at: Instant,
 }
 
-impl Unopened {
+impl Retries {
     pub(super) fn note(&mut self, id: TopicIdPartition, now: Now) {
         reached("a log is to be opened again later");
         self.ids.insert(id);
-        self.again_at = now.mono + AGAIN_AFTER;
+        self.again_at = now.mono + RETRY_BACKOFF;
     }
 
     pub(super) fn contains(&self, id: TopicIdPartition) -> bool {
@@ -35,7 +35,7 @@ impl Unopened {
 
     pub(super) fn leave(&mut self, id: TopicIdPartition, now: Now) {
         self.left.insert(id);
-        self.again_at = now.mono + AGAIN_AFTER;
+        self.again_at = now.mono + RETRY_BACKOFF;
     }
 
     pub(super) fn again_at(&self) -> Instant {

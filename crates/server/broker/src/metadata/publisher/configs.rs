@@ -1,7 +1,7 @@
 //! Applies changed configs. A change visits only the partitions that it can affect.
 
 use milena_base::{Now, TopicIdPartition};
-use milena_config::OwnKey;
+use milena_config::ExtensionKey;
 use milena_metadata::{ConfigResource, Delta, Image};
 use milena_tiered::disabled::TieringDisabled;
 use tracing::warn;
@@ -132,7 +132,7 @@ fn may_affect_logs(delta: &Delta, resource: &ConfigResource) -> bool {
     keys.any(|key| {
         old.get(key) != new.get(key)
             && !KEYS_WITHOUT_EFFECT_ON_LOGS.contains(&key.as_str())
-            && OwnKey::parse_stored(key).is_none()
+            && ExtensionKey::parse_stored(key).is_none()
     })
 }
 

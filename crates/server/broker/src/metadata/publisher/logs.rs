@@ -31,7 +31,7 @@ impl Publisher {
         let here = dirs.get(hosted.dir()).id;
         let noted = assigned.directory(self.me().0);
         if hosted.future().is_some() {
-            out.post(MovesEvent::Look);
+            out.post(MovesEvent::Check);
         } else if noted.is_some_and(|id| id != here && dirs.index_of(id).is_some()) {
             out.post(MovesEvent::ReportDirectory(id));
         }

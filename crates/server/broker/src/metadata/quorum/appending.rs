@@ -7,7 +7,7 @@ use bytes::Bytes;
 use milena_base::{Epoch, ErrorCode, Now, reached};
 use milena_controller::{Decision, RECORDS_PER_BATCH_MAX};
 use milena_metadata::{Image, VersionedRecord};
-use milena_raft::{Event, Fault, NotAppended, batches_of};
+use milena_raft::{Event, Fault, AppendError, batches_of};
 use tracing::error;
 
 use super::{Parked, Quorum};
@@ -15,13 +15,13 @@ use crate::events::controller_call::ControllerCall;
 use crate::events::reply::Outbox;
 
 /// The controller's backoff when the disk is full.
-const FULL_PAUSE: Duration = Duration::from_secs(1);
+const DISK_FULL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Why a decision's records were not appended.
-enum Undone {
+enum AppendFailure {
     NotActive,
     TooLarge,
-    Full,
+    DiskFull,
 }
 
 impl Quorum {
@@ -72,7 +72,7 @@ impl Quorum {
         atomic: bool,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Result<(), Undone>, Fault> {
+    ) -> Result<Result<(), AppendFailure>, Fault> {
         let values: Result<Vec<Bytes>, _> = records
             .iter()
             .map(|(record, version)| record.encode(*version))
@@ -84,7 +84,7 @@ impl Quorum {
             batches_of(&values)
         };
         let Some(batches) = batches else {
-            return Ok(Err(Undone::TooLarge));
+            return Ok(Err(AppendFailure::TooLarge));
         };
         for batch in batches {
             let appended = self.append_batch(&records[batch.clone()], &values[batch], now, out)?;
@@ -101,9 +101,9 @@ impl Quorum {
         values: &[Bytes],
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Result<(), Undone>, Fault> {
+    ) -> Result<Result<(), AppendFailure>, Fault> {
         let Some(epoch) = self.active else {
-            return Ok(Err(Undone::NotActive));
+            return Ok(Err(AppendFailure::NotActive));
         };
         let mut effects = Vec::new();
         match self.raft.append(epoch, values, now, &mut effects) {
@@ -114,39 +114,39 @@ impl Quorum {
                     replayed.map_err(|reason| Fault::corrupt(reason.to_string()))?;
                 }
             }
-            Err(NotAppended::Fault(fault)) => return Err(fault),
-            Err(NotAppended::TooLarge) => return Ok(Err(Undone::TooLarge)),
-            Err(NotAppended::Full(_)) => return Ok(Err(Undone::Full)),
-            Err(NotAppended::NotLeader) => {
+            Err(AppendError::Fault(fault)) => return Err(fault),
+            Err(AppendError::TooLarge) => return Ok(Err(AppendFailure::TooLarge)),
+            Err(AppendError::Full(_)) => return Ok(Err(AppendFailure::DiskFull)),
+            Err(AppendError::NotLeader) => {
                 error!("this node's controller is no longer active: it lost the quorum leadership");
                 self.step_down(None, out);
                 self.raft.step(Event::Resign(epoch), now, &mut effects)?;
             }
         }
         self.carry_out(effects, now, out)?;
-        Ok(self.active.map(drop).ok_or(Undone::NotActive))
+        Ok(self.active.map(drop).ok_or(AppendFailure::NotActive))
     }
 
     /// Abandons a decision whose records were not appended. None of them was replayed, so the controller's state is
     /// unchanged.
-    fn give_up(&mut self, undone: Undone, call: Option<Box<ControllerCall>>, now: Now, out: &mut Outbox) {
+    fn give_up(&mut self, undone: AppendFailure, call: Option<Box<ControllerCall>>, now: Now, out: &mut Outbox) {
         let code = match undone {
-            Undone::NotActive => {
+            AppendFailure::NotActive => {
                 if let Some(call) = call {
                     self.pass_on(call, out);
                 }
                 return;
             }
-            Undone::TooLarge => {
+            AppendFailure::TooLarge => {
                 reached("a request asks for more than a metadata batch holds");
                 if call.is_none() {
                     error!("the controller's records exceed the maximum metadata batch size");
                 }
                 ErrorCode::PolicyViolation
             }
-            Undone::Full => {
+            AppendFailure::DiskFull => {
                 reached("the active controller's disk is full");
-                self.resume_at = Some(now.mono + FULL_PAUSE);
+                self.resume_at = Some(now.mono + DISK_FULL_BACKOFF);
                 ErrorCode::KafkaStorageError
             }
         };

@@ -8,10 +8,10 @@ use super::Quorum;
 use crate::counts::quorum::ROLES;
 
 /// The maximum number of uncommitted batches that are timed.
-const AWAITED_MAX: usize = 1000;
+const UNCOMMITTED_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct MetricsState {
     /// The log end offset at the last update.
     end: Option<Offset>,
     /// The end offsets and times of the batches that this replica appended as leader.
@@ -61,7 +61,7 @@ impl Quorum {
         let awaited = &mut self.watch.awaited;
         if !leads {
             awaited.clear();
-        } else if grown > 0 && awaited.len() < AWAITED_MAX {
+        } else if grown > 0 && awaited.len() < UNCOMMITTED_MAX {
             awaited.push_back((end, now.mono));
         }
         while let Some((end, since)) = awaited.front()

@@ -12,7 +12,7 @@ use milena_disk::{
 };
 use milena_raft::METADATA_TOPIC;
 
-use super::{Reserve, ReserveSize, Use};
+use super::{Reserve, ReserveSize, Purpose};
 use crate::view::topics;
 
 /// File systems allocate space in blocks of this size.
@@ -45,10 +45,10 @@ impl ReservingDisk {
         all.find(|reserve| path.starts_with(&reserve.dir))
     }
 
-    fn use_of_file(&self, reserve: &Reserve, path: &Path) -> Use {
+    fn use_of_file(&self, reserve: &Reserve, path: &Path) -> Purpose {
         let dir = path.parent().unwrap_or(path);
         if dir == reserve.dir {
-            return Use::Maintenance;
+            return Purpose::Maintenance;
         }
         let file = name(path);
         let replaces = || {
@@ -56,10 +56,10 @@ impl ReservingDisk {
             replaced.is_some_and(|path| matches!(self.disk.stat(&path), Ok(Some(_))))
         };
         match use_of_dir(dir) {
-            Use::Metadata if file.ends_with(".part") => Use::Records,
-            Use::Metadata => Use::Metadata,
-            Use::Partition if is_segment(path) => Use::Records,
-            _ if reserve.is_full() && replaces() => Use::Maintenance,
+            Purpose::Metadata if file.ends_with(".part") => Purpose::Records,
+            Purpose::Metadata => Purpose::Metadata,
+            Purpose::Partition if is_segment(path) => Purpose::Records,
+            _ if reserve.is_full() && replaces() => Purpose::Maintenance,
             used => used,
         }
     }
@@ -67,7 +67,7 @@ impl ReservingDisk {
     fn open_in(
         &self,
         reserve: &Reserve,
-        used: Use,
+        used: Purpose,
         path: &Path,
         mode: OpenMode,
     ) -> io::Result<Arc<dyn File>> {
@@ -76,7 +76,7 @@ impl ReservingDisk {
             return open();
         }
         // Retention needs an empty segment before it can delete the last one.
-        let used = used.min(Use::Partition);
+        let used = used.min(Purpose::Partition);
         match reserve.create(used, open) {
             // An existing file needs no inode.
             Err(error) if is_full(&error) && mode == OpenMode::Create => {
@@ -97,12 +97,12 @@ fn is_segment(path: &Path) -> bool {
 }
 
 /// The use of a partition's directory.
-fn use_of_dir(dir: &Path) -> Use {
+fn use_of_dir(dir: &Path) -> Purpose {
     match name(dir).rsplit_once('-').unwrap_or_default().0 {
-        METADATA_TOPIC => Use::Metadata,
-        milena_tiered::catalog::TOPIC => Use::Coordination,
-        topic if topics::is_internal(topic) => Use::Coordination,
-        _ => Use::Partition,
+        METADATA_TOPIC => Purpose::Metadata,
+        milena_tiered::catalog::TOPIC => Purpose::Coordination,
+        topic if topics::is_internal(topic) => Purpose::Coordination,
+        _ => Purpose::Partition,
     }
 }
 
@@ -113,7 +113,7 @@ impl Disk for ReservingDisk {
             return self.disk.open(path, mode);
         };
         let used = self.use_of_file(reserve, path);
-        let is_small = matches!(used, Use::Partition | Use::Coordination) && !is_segment(path);
+        let is_small = matches!(used, Purpose::Partition | Purpose::Coordination) && !is_segment(path);
         Ok(Arc::new(ReservingFile {
             file: self.open_in(reserve, used, path, mode)?,
             reserve: reserve.clone(),
@@ -131,8 +131,8 @@ impl Disk for ReservingDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let rename = || self.disk.rename(from, to);
         match (self.of(to), to.parent().map(use_of_dir)) {
-            (Some(reserve), Some(Use::Metadata)) => reserve.write_or_release(Use::Metadata, rename),
-            (Some(reserve), _) => reserve.write_or_release(Use::Maintenance, rename),
+            (Some(reserve), Some(Purpose::Metadata)) => reserve.write_or_release(Purpose::Metadata, rename),
+            (Some(reserve), _) => reserve.write_or_release(Purpose::Maintenance, rename),
             (None, _) => rename(),
         }
     }
@@ -200,7 +200,7 @@ impl Disk for ReservingDisk {
 struct ReservingFile {
     file: Arc<dyn File>,
     reserve: Arc<Reserve>,
-    used: Use,
+    used: Purpose,
     /// For an index or a snapshot, the largest length from which it was truncated.
     longest: Option<AtomicU64>,
     /// Selects the counter of its writes.
@@ -231,11 +231,11 @@ impl File for ReservingFile {
     fn write_all_at(&self, parts: &[&[u8]], position: u64) -> io::Result<()> {
         let write = || self.file.write_all_at(parts, position);
         let len = parts.iter().map(|part| part.len() as u64).sum();
-        if self.used == Use::Records {
+        if self.used == Purpose::Records {
             return self.reserve.write_records(len, self.stripe, write);
         }
         if self.is_rewrite(position + len)? {
-            return self.reserve.write_or_release(Use::Maintenance, write);
+            return self.reserve.write_or_release(Purpose::Maintenance, write);
         }
         self.reserve.admit(self.used, len)?;
         self.reserve.write_or_release(self.used, write)
@@ -245,7 +245,7 @@ impl File for ReservingFile {
         if let Some(longest) = &self.longest {
             longest.fetch_max(self.file.len()?, Ordering::AcqRel);
         }
-        let used = self.used.min(Use::Maintenance);
+        let used = self.used.min(Purpose::Maintenance);
         self.reserve.write_or_release(used, || self.file.set_len(len))
     }
 

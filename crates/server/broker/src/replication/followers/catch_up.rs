@@ -6,7 +6,7 @@
 use milena_base::{Instant, Now};
 use milena_coordinator::Owner;
 
-use super::copier::{Copier, Role};
+use super::copier::{ReplicaFetcher, Role};
 use crate::broker::Broker;
 use crate::events::mailbox::Mailbox;
 use crate::events::replication::{CatchUpEvent, FollowersEvent};
@@ -14,14 +14,14 @@ use crate::events::reply::Outbox;
 
 /// The mailbox that fetches for out-of-sync replicas.
 pub struct CatchUp {
-    copier: Copier,
+    copier: ReplicaFetcher,
     stopped: bool,
 }
 
 impl CatchUp {
     pub(super) fn new(broker: Broker, owner: Owner) -> CatchUp {
         CatchUp {
-            copier: Copier::new(broker, Role::CatchUp, owner),
+            copier: ReplicaFetcher::new(broker, Role::CatchUp, owner),
             stopped: false,
         }
     }

@@ -14,7 +14,7 @@ use super::requests::{fetch_request, offsets_request};
 use super::retry::EarlyRetry;
 use super::shards::fetcher_of;
 use crate::broker::Broker;
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
 use crate::events::replication::Leader;
 use crate::events::reply::Outbox;
 use crate::events::shards::Tags;
@@ -25,7 +25,7 @@ use crate::view::View;
 const WAIT_MS_MAX: i32 = 100;
 
 /// One fetcher among those of its leader (`num.replica.fetchers`).
-type Place = (BrokerId, u16);
+type FetcherId = (BrokerId, u16);
 
 /// The mailbox that a copier works for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ enum RequestInFlight {
     Offsets(Vec<(TopicIdPartition, Epoch, LeaderOffset)>),
 }
 
-struct Seat {
+struct FetcherSlot {
     fetcher: Fetcher,
     /// The in-flight request and its tag.
     in_flight: Option<(u64, RequestInFlight)>,
@@ -50,7 +50,7 @@ struct Seat {
 
 /// Replicates partitions from their leaders. Each partition belongs to one fetcher, chosen by leader and partition
 /// number, so its responses arrive in order.
-pub(super) struct Copier {
+pub(super) struct ReplicaFetcher {
     broker: Broker,
     role: Role,
     /// Whether the fetch wait time is shortened.
@@ -58,14 +58,14 @@ pub(super) struct Copier {
     owner: Owner,
     /// The number of fetchers for each leader, in all shards together.
     fetchers: u16,
-    seats: BTreeMap<Place, Seat>,
+    seats: BTreeMap<FetcherId, FetcherSlot>,
     followed: BTreeMap<TopicIdPartition, Leader>,
     tags: Tags,
 }
 
-impl Copier {
-    pub fn new(broker: Broker, role: Role, owner: Owner) -> Copier {
-        Copier {
+impl ReplicaFetcher {
+    pub fn new(broker: Broker, role: Role, owner: Owner) -> ReplicaFetcher {
+        ReplicaFetcher {
             role,
             hurries: role == Role::CatchUp,
             fetchers: fetchers_of(&broker.view),
@@ -111,7 +111,7 @@ impl Copier {
         }
         if let (Some(place), Some((_, epoch))) = (place, leader) {
             let backoff = self.broker.view.settings.replica_fetch_backoff;
-            let seat = self.seats.entry(place).or_insert_with(|| Seat {
+            let seat = self.seats.entry(place).or_insert_with(|| FetcherSlot {
                 fetcher: Fetcher::new(backoff),
                 in_flight: None,
                 starts: RemoteStarts::default(),
@@ -125,7 +125,7 @@ impl Copier {
     }
 
     /// Partitions of one topic go to different fetchers.
-    fn place(&self, id: TopicIdPartition, leader: Leader) -> Place {
+    fn place(&self, id: TopicIdPartition, leader: Leader) -> FetcherId {
         (leader.0, fetcher_of(id, self.owner, self.fetchers))
     }
 
@@ -145,22 +145,22 @@ impl Copier {
 
     /// Sends every fetcher's next request.
     pub fn pump(&mut self, now: Now, out: &mut Outbox) {
-        let places: Vec<Place> = self.seats.keys().copied().collect();
+        let places: Vec<FetcherId> = self.seats.keys().copied().collect();
         for place in places {
             self.pump_one(place, now, out);
         }
     }
 
     /// The lane of a fetcher's requests, and the mailbox that receives the responses.
-    fn route(&self, place: Place) -> (Lane, Requester) {
+    fn route(&self, place: FetcherId) -> (PeerChannel, Requester) {
         match self.role {
-            Role::InSync => (Lane::Fetch(place.1), Requester::FOLLOWERS),
-            Role::CatchUp => (Lane::CatchUp(place.1), Requester::CATCH_UP),
+            Role::InSync => (PeerChannel::Fetch(place.1), Requester::FOLLOWERS),
+            Role::CatchUp => (PeerChannel::CatchUp(place.1), Requester::CATCH_UP),
         }
     }
 
     /// Advances the partitions that start from remote storage.
-    fn pump_starts(&mut self, place: Place, now: Now, out: &mut Outbox) {
+    fn pump_starts(&mut self, place: FetcherId, now: Now, out: &mut Outbox) {
         let (lane, requester) = self.route(place);
         let Some(seat) = self.seats.get_mut(&place) else {
             return;
@@ -180,7 +180,7 @@ impl Copier {
         });
     }
 
-    fn pump_one(&mut self, place: Place, now: Now, out: &mut Outbox) {
+    fn pump_one(&mut self, place: FetcherId, now: Now, out: &mut Outbox) {
         self.pump_starts(place, now, out);
         let (lane, requester) = self.route(place);
         let fetchers = self.seats.len() * self.owner.count;
@@ -230,7 +230,7 @@ impl Copier {
 
     /// Removes an idle fetcher and closes its session, which would otherwise occupy the leader's cache. The response is
     /// ignored, because the session expires if the request is lost.
-    fn close(&mut self, place: Place, now: Now, out: &mut Outbox) {
+    fn close(&mut self, place: FetcherId, now: Now, out: &mut Outbox) {
         let seat = self.seats.remove(&place);
         let Some(last) = seat.and_then(|seat| seat.fetcher.close()) else {
             return;
@@ -265,7 +265,7 @@ impl Copier {
             self.pump_one(place, now, out);
             return Vec::new();
         }
-        let has_tag = |seat: &Seat| {
+        let has_tag = |seat: &FetcherSlot| {
             let in_flight = seat.in_flight.as_ref();
             in_flight.is_some_and(|(tag, _)| *tag == response.tag)
         };

@@ -27,7 +27,7 @@ use crate::broker::Broker;
 use crate::events::peers::PeerResponse;
 use crate::events::reply::Outbox;
 use crate::partitions::hosted::Hosted;
-use crate::remote::pieces::Unreadable;
+use crate::remote::pieces::RemoteReadError;
 use crate::remote::spawn::spawn;
 use crate::remote::state::state_after;
 use crate::view::View;
@@ -48,12 +48,12 @@ enum Step {
     Epoch(Offset, Epoch),
     /// Find the segment with this record.
     Segment(Offset, Epoch),
-    Download(Arc<OnceLock<Result<RemoteState, Unreadable>>>),
+    Download(Arc<OnceLock<Result<RemoteState, RemoteReadError>>>),
     /// Fetch again after a backoff.
     Retry,
 }
 
-struct Start {
+struct RemoteStart {
     hosted: Arc<Hosted>,
     position: FetchPosition,
     step: Step,
@@ -70,7 +70,7 @@ pub(super) enum StartRequest {
 /// The suspended partitions of one fetcher.
 #[derive(Default)]
 pub(super) struct RemoteStarts {
-    starts: BTreeMap<TopicIdPartition, Start>,
+    starts: BTreeMap<TopicIdPartition, RemoteStart>,
     /// The tag of the request in flight, and whether it is a ListOffsets request.
     in_flight: Option<(u64, bool)>,
     poll_at: Option<Instant>,
@@ -96,7 +96,7 @@ impl RemoteStarts {
     pub fn advance(&mut self, broker: &Broker, fetcher: &mut Fetcher, now: Now, out: &mut Outbox) {
         for (id, position) in fetcher.take_suspended() {
             let Some(hosted) = broker.partitions.hosted(id) else {
-                fetcher.on_action_done(id, position.leader_epoch, ActionOutcome::Again, now.mono);
+                fetcher.on_action_done(id, position.leader_epoch, ActionOutcome::Retry, now.mono);
                 continue;
             };
             let timestamp = if skips_uploaded(&broker.view, &hosted) {
@@ -107,7 +107,7 @@ impl RemoteStarts {
             let step = Step::Offset(timestamp);
             self.starts.insert(
                 id,
-                Start {
+                RemoteStart {
                     hosted,
                     position,
                     step,
@@ -290,7 +290,7 @@ fn next_step(step: &Step, log_end: Offset, found: Option<(Offset, Epoch)>) -> St
     }
 }
 
-impl Start {
+impl RemoteStart {
     fn topic(&self) -> Str {
         Str::copy(&self.hosted.partition.name.topic)
     }
@@ -317,7 +317,7 @@ impl Start {
     fn outcome(&self, broker: &Broker, now: Now, out: &mut Outbox) -> Option<ActionOutcome> {
         let hosted = &*self.hosted;
         let state = match &self.step {
-            Step::Retry => return Some(ActionOutcome::Again),
+            Step::Retry => return Some(ActionOutcome::Retry),
             Step::Download(result) => result.get()?,
             _ => return None,
         };
@@ -331,13 +331,13 @@ impl Start {
                     error,
                     now,
                 );
-                return Some(ActionOutcome::Again);
+                return Some(ActionOutcome::Retry);
             }
         };
         // The local log must be tiered before it gets a remote part. This broker's metadata may lag behind the leader's.
         let begun = broker.partitions.begin_unless_silent(hosted);
         if begun.is_none() || !hosted.partition.reader().is_tiered() {
-            return Some(ActionOutcome::Again);
+            return Some(ActionOutcome::Retry);
         }
         let done = hosted
             .partition

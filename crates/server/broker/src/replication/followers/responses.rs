@@ -11,7 +11,7 @@ use milena_replica::fetcher::{
     ActionOutcome, FetchPosition, Fetcher, FollowerAction, LeaderOffset, OutOfRangeAction,
     PartitionResult, RequestOutcome,
 };
-use milena_replica::{AppendRefused, Divergence, Truncation};
+use milena_replica::{AppendFailure, Divergence, Truncation};
 use tracing::{info, warn};
 
 use super::remote_start::skips_uploaded;
@@ -22,7 +22,7 @@ use crate::events::reply::Outbox;
 use crate::events::upkeep::HousekeepingTask;
 use crate::partitions::Partitions;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::recovery_points::Lowered;
+use crate::partitions::recovery_points::LoweredRecoveryPoints;
 
 /// Applies a fetch response. `reached` receives the partitions that reached the leader's high watermark, with the
 /// leader epoch.
@@ -41,11 +41,11 @@ pub(super) fn on_fetched(
     };
     let error = code(response.error_code);
     if !error.is_none() {
-        return fetcher.fetched(RequestOutcome::Refused(error), now.mono);
+        return fetcher.fetched(RequestOutcome::Rejected(error), now.mono);
     }
     let session_id = response.session_id;
     fetcher.fetched(RequestOutcome::Responded { session_id }, now.mono);
-    let mut lowered = Lowered::default();
+    let mut lowered = LoweredRecoveryPoints::default();
     for topic in response.responses {
         for data in topic.partitions {
             let id = TopicIdPartition::new(topic.topic_id, data.partition_index);
@@ -73,7 +73,7 @@ fn on_partition(
     data: PartitionData,
     now: Now,
     out: &mut Outbox,
-    lowered: &mut Lowered,
+    lowered: &mut LoweredRecoveryPoints,
 ) -> Option<(Epoch, ActionOutcome)> {
     let diverges = data.diverging_epoch.end_offset >= 0;
     let result = PartitionResult {
@@ -95,12 +95,12 @@ fn on_partition(
         }
         | FollowerAction::TruncateToHighWatermark {
             position: FetchPosition { leader_epoch, .. },
-        } if begun.is_none() => (leader_epoch, ActionOutcome::Again),
+        } if begun.is_none() => (leader_epoch, ActionOutcome::Retry),
         FollowerAction::Append {
             leader_epoch,
             fetched_from,
         } => {
-            let copied = Copied {
+            let copied = FetchedPartition {
                 broker,
                 hosted: &hosted,
                 id,
@@ -138,7 +138,7 @@ fn truncated(
     broker: &Broker,
     hosted: &Hosted,
     position: FetchPosition,
-    done: Result<Truncation, AppendRefused>,
+    done: Result<Truncation, AppendFailure>,
     reason: &str,
     out: &mut Outbox,
 ) -> (Epoch, ActionOutcome) {
@@ -153,7 +153,7 @@ fn truncated(
 }
 
 /// One partition's data from a fetch response.
-struct Copied<'a> {
+struct FetchedPartition<'a> {
     broker: &'a Broker,
     hosted: &'a Hosted,
     id: TopicIdPartition,
@@ -161,7 +161,7 @@ struct Copied<'a> {
     fetched_from: Offset,
 }
 
-impl Copied<'_> {
+impl FetchedPartition<'_> {
     fn append(&self, data: PartitionData, now: Now, out: &mut Outbox) -> ActionOutcome {
         let bytes = match data.records {
             Some(Records::Bytes(bytes)) => bytes,
@@ -177,7 +177,7 @@ impl Copied<'_> {
             Err(reason) => {
                 let name = &self.hosted.partition.name;
                 warn!(partition = %name, "rejected the leader's response: {reason}");
-                return ActionOutcome::Again;
+                return ActionOutcome::Retry;
             }
         };
         self.hosted.traffic.replicated_in.add(copied_bytes);
@@ -221,27 +221,27 @@ impl Copied<'_> {
 pub(super) fn settle(
     partitions: &Partitions,
     hosted: &Hosted,
-    done: Result<i64, AppendRefused>,
+    done: Result<i64, AppendFailure>,
     out: &mut Outbox,
 ) -> ActionOutcome {
     match done {
         Ok(lag) => ActionOutcome::Done { lag },
         // Either the role changed and the publisher will report it shortly, or the log changed after the request was
         // sent.
-        Err(AppendRefused::Refused(
+        Err(AppendFailure::Rejected(
             ErrorCode::FencedLeaderEpoch | ErrorCode::OffsetOutOfRange,
             _,
-        )) => ActionOutcome::Again,
-        Err(AppendRefused::Refused(code, reason)) => {
+        )) => ActionOutcome::Retry,
+        Err(AppendFailure::Rejected(code, reason)) => {
             let name = &hosted.partition.name;
             warn!(partition = %name, "failed to append the leader's records: {} {reason}", code.name());
-            ActionOutcome::Again
+            ActionOutcome::Retry
         }
-        Err(AppendRefused::Fault(fault)) => {
+        Err(AppendFailure::Fault(fault)) => {
             let may_pass = fault.may_pass();
             partitions.on_fault(fault, out);
             if may_pass {
-                ActionOutcome::Again
+                ActionOutcome::Retry
             } else {
                 ActionOutcome::Failed
             }
@@ -262,7 +262,7 @@ pub(super) fn on_offsets(
     let Ok(response) = result else {
         return;
     };
-    let mut lowered = Lowered::default();
+    let mut lowered = LoweredRecoveryPoints::default();
     let mut offsets = BTreeMap::new();
     for topic in &response.topics {
         for data in &topic.partitions {

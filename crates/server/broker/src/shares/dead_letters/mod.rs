@@ -20,9 +20,9 @@ use crate::events::coordinators::Deferred;
 use crate::events::mailbox::Action;
 use crate::events::reply::Outbox;
 use crate::events::share_state::call_broker;
-use crate::waiting::parked::{Cause, Parked, Place};
-use records::{Packed, Packing, pack};
-use target::{Missing, Target};
+use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
+use records::{DeadLetterBatch, BatchOptions, pack};
+use target::{TargetError, Target};
 
 /// The backoff between attempts, as in Kafka.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
@@ -110,10 +110,10 @@ impl DeadLetterWrite {
         let partition = self.leader.of.partition;
         let target = match Target::of(view, &rules.dead_letters, partition, now, out) {
             Ok(target) => target,
-            Err(Missing::Never(reason)) => return self.give_up(&reason, out),
-            Err(Missing::Now) => return self.retry_later(now, out),
+            Err(TargetError::Permanent(reason)) => return self.give_up(&reason, out),
+            Err(TargetError::Retriable) => return self.retry_later(now, out),
         };
-        let packing = Packing {
+        let packing = BatchOptions {
             copies: self.copies && rules.copies_dead,
             records_max: self.records_max,
             bytes_max: target.bytes_max,
@@ -134,7 +134,7 @@ impl DeadLetterWrite {
         }
     }
 
-    fn append(self: Box<Self>, target: &Target, packed: Packed, now: Now, out: &mut Outbox) {
+    fn append(self: Box<Self>, target: &Target, packed: DeadLetterBatch, now: Now, out: &mut Outbox) {
         let waiting = self.leader.waiting.clone();
         let appended = waiting.partitions.find(target.id).and_then(|hosted| {
             let bytes_max = hosted.rules().check.message_bytes_max;
@@ -158,19 +158,19 @@ impl DeadLetterWrite {
             Err(code) => self.go_on(code, out),
             Ok((epoch, until)) => {
                 let deadline = now.mono + REPLICATION_TIMEOUT;
-                let replicating = Replicating {
+                let replicating = AwaitingReplication {
                     id: target.id,
                     epoch,
                     until,
                     write: Mutex::new(Some(self)),
                 };
-                let causes = vec![Cause::Partition(target.id)];
+                let causes = vec![WatchKey::Partition(target.id)];
                 waiting.park(replicating, None, causes, deadline, out);
             }
         }
     }
 
-    fn send(self: Box<Self>, target: &Target, packed: Packed, now: Now, out: &mut Outbox) {
+    fn send(self: Box<Self>, target: &Target, packed: DeadLetterBatch, now: Now, out: &mut Outbox) {
         let records = Records::Bytes(packed.batch.to_bytes());
         let request = ProduceRequest {
             acks: -1,
@@ -241,7 +241,7 @@ impl DeadLetterWrite {
 struct Retry(Mutex<Option<Box<DeadLetterWrite>>>);
 
 impl Parked for Retry {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         if place.expired && place.leave() {
             let write = self.0.lock().expect("no panic while held").take();
             out.actions.extend(write.map(|write| Action::Deferred(write)));
@@ -250,15 +250,15 @@ impl Parked for Retry {
 }
 
 /// Dead letters that were appended locally and wait for replication.
-struct Replicating {
+struct AwaitingReplication {
     id: TopicIdPartition,
     epoch: Epoch,
     until: Offset,
     write: Mutex<Option<Box<DeadLetterWrite>>>,
 }
 
-impl Parked for Replicating {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+impl Parked for AwaitingReplication {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         let hosted = place.waiting.partitions.hosted(self.id);
         let outcome = match hosted.map(|h| h.partition.replicated(self.until, self.epoch)) {
             Some(Some(Ok(()))) => ErrorCode::None,

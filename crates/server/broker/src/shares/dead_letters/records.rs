@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use milena_base::{ErrorCode, Now, Offset};
 use milena_records::{Batch, BatchBuilder, Codec, Limits, NewRecord, Record, ValidBatch, batches};
-use milena_replica::{Isolation, PartitionRead, ReadFrom, ReadRefused};
+use milena_replica::{Isolation, PartitionRead, ReadFrom, ReadFailure};
 use milena_share::DeadLetter;
 use tracing::warn;
 
@@ -27,14 +27,14 @@ const HEADERS_BYTES_MAX: usize = 8 << 20;
 const RECORD_BYTES: usize = 64;
 
 /// One batch of dead letters.
-pub(super) struct Packed {
+pub(super) struct DeadLetterBatch {
     pub batch: ValidBatch,
     /// The offset of the last original.
     pub last: i64,
 }
 
 /// The options and limits for one batch.
-pub(super) struct Packing {
+pub(super) struct BatchOptions {
     pub copies: bool,
     pub records_max: i64,
     pub bytes_max: usize,
@@ -45,10 +45,10 @@ pub(super) fn pack(
     leader: &ShareLeader,
     letter: &DeadLetter,
     first: i64,
-    packing: &Packing,
+    packing: &BatchOptions,
     now: Now,
     out: &mut Outbox,
-) -> Result<Packed, ErrorCode> {
+) -> Result<DeadLetterBatch, ErrorCode> {
     let last = letter.last.min(first + packing.records_max - 1);
     let mut originals = Originals {
         records: BTreeMap::new(),
@@ -85,7 +85,7 @@ pub(super) fn pack(
         }
         (bytes, packed) = (bytes + size, offset);
     }
-    Ok(Packed {
+    Ok(DeadLetterBatch {
         batch: builder.build(),
         last: packed.max(first),
     })
@@ -160,8 +160,8 @@ impl Originals {
             Ok((_, Some(RemoteRead::Records(batches)))) => Some(batches.slice()),
             Ok((_, Some(RemoteRead::Failed(code)))) => return Err(code),
             Ok((_, Some(_))) => return Err(ErrorCode::OffsetNotAvailable),
-            Err(ReadRefused::Code(code)) => return Err(code),
-            Err(ReadRefused::Fault(fault)) => {
+            Err(ReadFailure::Code(code)) => return Err(code),
+            Err(ReadFailure::Fault(fault)) => {
                 leader.waiting.partitions.on_fault(fault, out);
                 return Err(ErrorCode::KafkaStorageError);
             }

@@ -18,11 +18,11 @@ pub(super) struct Target {
 }
 
 /// Why there is no target.
-pub(super) enum Missing {
+pub(super) enum TargetError {
     /// The configuration must be changed.
-    Never(String),
+    Permanent(String),
     /// The topic is being created, or the partition has no leader.
-    Now,
+    Retriable,
 }
 
 impl Target {
@@ -33,7 +33,7 @@ impl Target {
         partition: i32,
         now: Now,
         out: &mut Outbox,
-    ) -> Result<Target, Missing> {
+    ) -> Result<Target, TargetError> {
         let layers = view.layers();
         let config = layers.current();
         let prefix = config.text("errors.deadletterqueue.topic.name.prefix");
@@ -42,26 +42,26 @@ impl Target {
             let reason = format!(
                 "{name:?} is not a valid dead-letter topic name: it must begin with {prefix:?}"
             );
-            return Err(Missing::Never(reason));
+            return Err(TargetError::Permanent(reason));
         }
         let image = view.image();
         let Some(topic) = image.topics.named(name) else {
             if !config.boolean("errors.deadletterqueue.auto.create.topics.enable") {
                 let reason =
                     format!("topic {name} does not exist, and automatic creation is disabled");
-                return Err(Missing::Never(reason));
+                return Err(TargetError::Permanent(reason));
             }
             create(view, name, now, out);
-            return Err(Missing::Now);
+            return Err(TargetError::Retriable);
         };
         let settings = view.topic_settings(&image, name);
         if !settings.errors_deadletterqueue_group_enable {
             let reason = format!("topic {name} has errors.deadletterqueue.group.enable=false");
-            return Err(Missing::Never(reason));
+            return Err(TargetError::Permanent(reason));
         }
         let index = partition.rem_euclid(topic.partitions.len().max(1) as i32);
         let leader = topic.partitions.get(&index).map(|assigned| assigned.leader);
-        let leader = leader.filter(|leader| *leader >= 0).ok_or(Missing::Now)?;
+        let leader = leader.filter(|leader| *leader >= 0).ok_or(TargetError::Retriable)?;
         Ok(Target {
             id: TopicIdPartition::new(topic.id, index),
             topic: topic.name.clone(),

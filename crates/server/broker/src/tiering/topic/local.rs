@@ -11,7 +11,7 @@ use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
 use crate::events::reply::Outbox;
 use crate::events::tiering::TieringEvent;
 use crate::partitions::hosted::Hosted;
-use crate::waiting::parked::{Cause, Parked, Place};
+use crate::waiting::parked::{WatchKey, Parked, ParkedSlot};
 
 impl MetadataTopic {
     fn hosted(&self, index: usize) -> Result<Arc<Hosted>, ErrorCode> {
@@ -69,7 +69,7 @@ impl MetadataTopic {
                 positions.push((id, reader.fetch_offset()));
             }
         }
-        let causes = positions.iter().map(|(id, _)| Cause::Partition(*id));
+        let causes = positions.iter().map(|(id, _)| WatchKey::Partition(*id));
         let (causes, deadline) = (causes.collect(), now.mono + FETCH_WAIT);
         let waiting = &self.broker.waiting;
         waiting.park(Watch(positions), None, causes, deadline, out);
@@ -112,7 +112,7 @@ impl MetadataTopic {
 struct Watch(Vec<(TopicIdPartition, Offset)>);
 
 impl Parked for Watch {
-    fn look_again(&self, place: &Place<'_>, out: &mut Outbox) {
+    fn look_again(&self, place: &ParkedSlot<'_>, out: &mut Outbox) {
         let has_more = |(id, offset): &(TopicIdPartition, Offset)| {
             let hosted = place.waiting.partitions.hosted_open(*id);
             hosted.is_some_and(|hosted| hosted.partition.high_watermark() > *offset)

@@ -28,7 +28,7 @@ pub(super) struct State {
     save_at: Instant,
     /// Since when the topic is needed but not usable, and why.
     pub missing: Option<(Instant, String)>,
-    refusal: Arc<Refusal>,
+    refusal: Arc<LastRejection>,
 }
 
 impl State {
@@ -40,9 +40,9 @@ impl State {
 
 /// The controller's last reason for not creating the topic.
 #[derive(Debug, Default)]
-struct Refusal(Mutex<Option<String>>);
+struct LastRejection(Mutex<Option<String>>);
 
-impl ControllerCallback for Refusal {
+impl ControllerCallback for LastRejection {
     fn on_response(self: Arc<Self>, response: ControllerResponse, _: &mut Outbox) {
         if let ControllerResponse::CreateTopics(body) = response {
             let message = body.topics.first().and_then(|t| t.error_message.as_deref());

@@ -14,7 +14,7 @@ use milena_records::ValidBatch;
 use milena_tiered::catalog::TOPIC;
 
 use super::{FETCH_WAIT, MetadataTopic, Query, SHARD_FETCH_BYTES_MAX};
-use crate::events::peers::{Requester, Lane, PeerAddress, PeerResponse, PeerCall};
+use crate::events::peers::{Requester, PeerChannel, PeerAddress, PeerResponse, PeerCall};
 use crate::events::reply::Outbox;
 
 const REPLICATION_TIMEOUT_MS: i32 = 15_000;
@@ -117,8 +117,8 @@ impl MetadataTopic {
         out: &mut Outbox,
     ) {
         let lane = match call {
-            Call::Fetch(..) => Lane::RemoteMetadataFetch,
-            Call::Produce(..) | Call::Lookup(_) => Lane::RemoteMetadata,
+            Call::Fetch(..) => PeerChannel::RemoteMetadataFetch,
+            Call::Produce(..) | Call::Lookup(_) => PeerChannel::RemoteMetadata,
         };
         self.last_tag += 1;
         self.calls.insert(self.last_tag, call);

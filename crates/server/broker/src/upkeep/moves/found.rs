@@ -13,7 +13,7 @@ use super::Moves;
 use crate::events::reply::Outbox;
 use crate::events::upkeep::HousekeepingTask;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::recovery_points::Lowered;
+use crate::partitions::recovery_points::LoweredRecoveryPoints;
 
 impl Moves {
     /// Resumes a move whose replica is in another local directory. A redundant copy is deleted, and the copy of an
@@ -63,7 +63,7 @@ impl Moves {
             reached("a copy to another directory goes on after a start");
             partitions.dirs.get(dir).log_dir.log_opened(name);
             self.begin(id, hosted, dir, log);
-            return partitions.write_lowered(&Lowered::in_dir(dir), out);
+            return partitions.write_lowered(&LoweredRecoveryPoints::in_dir(dir), out);
         }
         reached("a copy to another directory is found that nobody waits for");
         warn!(partition = %name, "deleting an orphaned future replica: {}", path.display());

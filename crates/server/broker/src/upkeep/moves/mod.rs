@@ -27,17 +27,17 @@ use crate::events::upkeep::{HousekeepingTask, MovesEvent};
 use crate::partitions::Partitions;
 use crate::partitions::hosted::FutureReplica;
 use crate::partitions::hosted::Hosted;
-use crate::partitions::recovery_points::Lowered;
+use crate::partitions::recovery_points::LoweredRecoveryPoints;
 use unconfirmed::Unconfirmed;
 
 /// How much is copied in one step.
 const STEP_BYTES: u32 = 1024 * 1024;
 /// A step that copies no more than this has nearly caught up. A continuously written log is never fully copied.
-const NEAR_BYTES: u64 = 64 * 1024;
+const CAUGHT_UP_BYTES: u64 = 64 * 1024;
 /// The backoff of a future replica that fell behind just before the swap.
-const BEHIND_PAUSE: Duration = Duration::from_millis(5);
+const BEHIND_BACKOFF: Duration = Duration::from_millis(5);
 /// The backoff of a throttled move.
-const THROTTLED_PAUSE: Duration = Duration::from_millis(100);
+const THROTTLED_BACKOFF: Duration = Duration::from_millis(100);
 /// How often the new directory is reported to the controller again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -52,7 +52,7 @@ struct Move {
 }
 
 /// The state of a move after a step.
-enum Stepped {
+enum StepResult {
     /// The next step is due at this time.
     Next(Instant),
     /// The future replica has replaced the original.
@@ -111,13 +111,13 @@ impl Moves {
             return;
         };
         match self.step_of(id, &mut moving, now, out) {
-            Stepped::Next(next) => {
+            StepResult::Next(next) => {
                 moving.next = next;
                 self.moves.insert(id, moving);
             }
-            Stepped::Done => {}
-            Stepped::Cancelled => self.cancel(id, moving, now, out),
-            Stepped::Interrupted => {
+            StepResult::Done => {}
+            StepResult::Cancelled => self.cancel(id, moving, now, out),
+            StepResult::Interrupted => {
                 // A clean shutdown closes an abandoned copy, and the next startup resumes it.
                 if !self.partitions.dirs.get(moving.hosted.dir()).is_offline() {
                     moving.hosted.set_future(None);
@@ -156,67 +156,67 @@ impl Moves {
         moving: &mut Move,
         now: Now,
         out: &mut Outbox,
-    ) -> Stepped {
+    ) -> StepResult {
         let partitions = self.partitions.clone();
         let here = partitions.hosted(id);
         if !here.is_some_and(|hosted| Arc::ptr_eq(&hosted, &moving.hosted)) {
-            return Stepped::Cancelled;
+            return StepResult::Cancelled;
         }
         let offline = |dir| partitions.dirs.get(dir).is_offline();
         if offline(moving.hosted.dir()) || offline(moving.future.dir) {
-            return Stepped::Interrupted;
+            return StepResult::Interrupted;
         }
         if self.throttled_until <= now.mono && partitions.throttles.moves.is_spent(now) {
-            self.throttled_until = now.mono + THROTTLED_PAUSE;
+            self.throttled_until = now.mono + THROTTLED_BACKOFF;
         }
         if self.throttled_until > now.mono {
-            return Stepped::Next(self.throttled_until);
+            return StepResult::Next(self.throttled_until);
         }
         let reader = moving.hosted.partition.reader();
         let mut log = moving.future.lock();
         let Some(copy) = log.as_mut() else {
-            return Stepped::Interrupted;
+            return StepResult::Interrupted;
         };
         let point = copy.recovery_point();
         let copied = copy_some(&reader, copy, STEP_BYTES, now);
         let is_lowered = copy.recovery_point() < point;
         drop((reader, log));
         if is_lowered {
-            partitions.write_lowered(&Lowered::in_dir(moving.future.dir), out);
+            partitions.write_lowered(&LoweredRecoveryPoints::in_dir(moving.future.dir), out);
         }
         match copied {
             Ok(bytes) => {
                 partitions.throttles.moves.record(bytes as usize, now);
-                if bytes < NEAR_BYTES {
+                if bytes < CAUGHT_UP_BYTES {
                     self.when_near(id, moving, now, out)
                 } else {
-                    Stepped::Next(now.mono)
+                    StepResult::Next(now.mono)
                 }
             }
             Err(error) => self.failed(moving, error, now, out),
         }
     }
 
-    fn failed(&self, moving: &Move, error: CopyError, now: Now, out: &mut Outbox) -> Stepped {
+    fn failed(&self, moving: &Move, error: CopyError, now: Now, out: &mut Outbox) -> StepResult {
         let again = now.mono + self.partitions.view.settings.replica_fetch_backoff;
         match error {
             CopyError::Behind => {
                 reached("a copy is overtaken when it is to take over");
-                Stepped::Next(now.mono + BEHIND_PAUSE)
+                StepResult::Next(now.mono + BEHIND_BACKOFF)
             }
-            CopyError::LogRemoved => Stepped::Cancelled,
+            CopyError::LogRemoved => StepResult::Cancelled,
             CopyError::Unreadable(error) => {
                 let name = &moving.hosted.partition.name;
                 warn!(partition = %name, "failed to copy the log to another directory: {error}");
-                Stepped::Cancelled
+                StepResult::Cancelled
             }
             CopyError::Fault(fault) => {
                 let may_pass = fault.may_pass();
                 self.partitions.on_fault(fault, out);
                 if may_pass {
-                    Stepped::Next(again)
+                    StepResult::Next(again)
                 } else {
-                    Stepped::Interrupted
+                    StepResult::Interrupted
                 }
             }
         }
@@ -230,7 +230,7 @@ impl Moves {
         moving: &mut Move,
         now: Now,
         out: &mut Outbox,
-    ) -> Stepped {
+    ) -> StepResult {
         let partitions = self.partitions.clone();
         let image = partitions.view.image();
         let target = partitions.dirs.get(moving.future.dir).id;
@@ -247,12 +247,12 @@ impl Moves {
             moving.reported_at = Some(now.mono);
             partitions.report_directory(id, moving.future.dir, out);
         }
-        Stepped::Next(now.mono + partitions.view.settings.replica_fetch_backoff)
+        StepResult::Next(now.mono + partitions.view.settings.replica_fetch_backoff)
     }
 
     /// Swaps the logs. The old directory is renamed for deletion first, so a crash never leaves two current logs. If it
     /// leaves none, the copy is used, because the metadata names its directory.
-    fn replace(&mut self, moving: &Move, now: Now, out: &mut Outbox) -> Stepped {
+    fn replace(&mut self, moving: &Move, now: Now, out: &mut Outbox) -> StepResult {
         let partitions = self.partitions.clone();
         let dirs = &partitions.dirs;
         let Move { hosted, future, .. } = moving;
@@ -286,7 +286,7 @@ impl Moves {
         let dir = dirs.get(to).log_dir.path().display();
         info!(partition = %name, "moved to {dir}");
         self.remove_later(from, deleted_path, &old, now, out);
-        Stepped::Done
+        StepResult::Done
     }
 
     fn deletion_path(&mut self, dir: usize, name: &TopicPartition) -> PathBuf {
@@ -340,7 +340,7 @@ impl Mailbox for Moves {
         match event {
             MovesEvent::Request(request) => self.request(&request.0, request.1, now, out),
             MovesEvent::Found { name, dir, path } => self.found(&name, dir, path, now, out),
-            MovesEvent::Look => {
+            MovesEvent::Check => {
                 let all = self.moves.values_mut();
                 all.for_each(|moving| moving.next = moving.next.min(now.mono));
             }

@@ -32,30 +32,30 @@ impl Kind {
 
 /// The user or client id part of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Named {
-    One(Str),
+enum EntityName {
+    Exact(Str),
     /// The default entity.
-    Others,
+    Default,
     /// The entity does not have this part.
-    Unsaid,
+    Absent,
 }
 
-type Name = fn(&Str) -> Named;
+type Name = fn(&Str) -> EntityName;
 
 /// The precedence of user and client id combinations, most specific first.
 const LEVELS: [[Name; 2]; 8] = {
-    const ONE: Name = |name| Named::One(name.clone());
-    const OTHERS: Name = |_| Named::Others;
-    const UNSAID: Name = |_| Named::Unsaid;
+    const EXACT: Name = |name| EntityName::Exact(name.clone());
+    const DEFAULT: Name = |_| EntityName::Default;
+    const ABSENT: Name = |_| EntityName::Absent;
     [
-        [ONE, ONE],
-        [ONE, OTHERS],
-        [ONE, UNSAID],
-        [OTHERS, ONE],
-        [OTHERS, OTHERS],
-        [OTHERS, UNSAID],
-        [UNSAID, ONE],
-        [UNSAID, OTHERS],
+        [EXACT, EXACT],
+        [EXACT, DEFAULT],
+        [EXACT, ABSENT],
+        [DEFAULT, EXACT],
+        [DEFAULT, DEFAULT],
+        [DEFAULT, ABSENT],
+        [ABSENT, EXACT],
+        [ABSENT, DEFAULT],
     ]
 };
 
@@ -68,7 +68,7 @@ pub struct QuotaScope {
 
 /// The quota that applies to a client.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Share {
+pub struct ClientQuota {
     pub of: QuotaScope,
     /// Per second.
     pub quota: f64,
@@ -77,16 +77,16 @@ pub struct Share {
 /// All quotas of the cluster.
 #[derive(Debug, Default)]
 pub struct Limits {
-    clients: [BTreeMap<[Named; 2], f64>; 4],
+    clients: [BTreeMap<[EntityName; 2], f64>; 4],
     addresses: BTreeMap<IpAddr, f64>,
     other_addresses: Option<f64>,
 }
 
-fn named(entity: &QuotaEntity, kind: &str) -> Named {
+fn named(entity: &QuotaEntity, kind: &str) -> EntityName {
     match entity.iter().find(|(known, _)| *known == kind) {
-        Some((_, Some(name))) => Named::One(name.clone()),
-        Some((_, None)) => Named::Others,
-        None => Named::Unsaid,
+        Some((_, Some(name))) => EntityName::Exact(name.clone()),
+        Some((_, None)) => EntityName::Default,
+        None => EntityName::Absent,
     }
 }
 
@@ -104,14 +104,14 @@ impl Limits {
                 continue;
             };
             match named(entity, "ip") {
-                Named::One(ip) => {
+                EntityName::Exact(ip) => {
                     // A metadata log from Apache Kafka may contain host names here. They match no client.
                     if let Ok(address) = ip.parse::<IpAddr>() {
                         limits.addresses.insert(address.to_canonical(), *rate);
                     }
                 }
-                Named::Others => limits.other_addresses = Some(*rate),
-                Named::Unsaid => {}
+                EntityName::Default => limits.other_addresses = Some(*rate),
+                EntityName::Absent => {}
             }
         }
         limits
@@ -125,18 +125,18 @@ impl Limits {
         set.fold(0, |bits, (kind, _)| bits | kind.bit())
     }
 
-    pub fn find(&self, kind: Kind, user: &str, client_id: &str) -> Option<Share> {
+    pub fn find(&self, kind: Kind, user: &str, client_id: &str) -> Option<ClientQuota> {
         let quotas = &self.clients[kind as usize];
         let client = [Str::copy(user), Str::copy(client_id)];
         LEVELS.iter().find_map(|level| {
             let names = [level[0](&client[0]), level[1](&client[1])];
             let quota = *quotas.get(&names)?;
             let [user, client_id] = [0, 1].map(|at| {
-                let is_present = names[at] != Named::Unsaid;
+                let is_present = names[at] != EntityName::Absent;
                 is_present.then(|| client[at].clone())
             });
             let of = QuotaScope { user, client_id };
-            Some(Share { of, quota })
+            Some(ClientQuota { of, quota })
         })
     }
 

@@ -11,20 +11,20 @@ use arc_swap::ArcSwap;
 use milena_base::Instant;
 use milena_connection::Incoming;
 use milena_protocol::{ApiKey, FetchRequest, Message};
-use milena_quota::{Allowance, Bucket, Rate, Recent, Windows};
+use milena_quota::{Allowance, Bucket, Rate, ExpiringMap, Windows};
 
 use super::settings::Settings;
 use crate::events::controller_call::ControllerCall;
 use crate::events::caller::{Caller, Operation, Resource};
 use crate::events::peers::PeerRequest;
 pub(crate) use limits::Kind;
-pub use limits::Share;
+pub use limits::ClientQuota;
 use limits::{Limits, QuotaScope};
 
 /// The maximum number of clients tracked per kind of quota. Beyond it, the least recently used are evicted early.
 const CLIENTS_MAX: usize = 50_000;
 /// How long an unused bucket is kept, like Kafka's sensors.
-const BUCKET_KEPT: Duration = Duration::from_secs(3600);
+const BUCKET_EXPIRY: Duration = Duration::from_secs(3600);
 
 /// Inter-node and authentication APIs, which are exempt from the request time quota.
 const EXEMPT: &[ApiKey] = &[
@@ -45,7 +45,7 @@ const EXEMPT: &[ApiKey] = &[
     ApiKey::UpdateRaftVoter,
 ];
 
-type Clients<V> = Mutex<Recent<QuotaScope, V>>;
+type Clients<V> = Mutex<ExpiringMap<QuotaScope, V>>;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no panic while held")
@@ -73,7 +73,7 @@ pub struct Quotas {
 impl Quotas {
     pub(super) fn new(settings: &Settings) -> Quotas {
         let windows = settings.client_windows;
-        let rates = || Mutex::new(Recent::new(windows.whole(), CLIENTS_MAX));
+        let rates = || Mutex::new(ExpiringMap::new(windows.whole(), CLIENTS_MAX));
         Quotas {
             kinds: AtomicU8::new(0),
             limits: ArcSwap::default(),
@@ -82,7 +82,7 @@ impl Quotas {
             produced: rates(),
             fetched: rates(),
             time: rates(),
-            mutations: Mutex::new(Recent::new(BUCKET_KEPT, CLIENTS_MAX)),
+            mutations: Mutex::new(ExpiringMap::new(BUCKET_EXPIRY, CLIENTS_MAX)),
         }
     }
 
@@ -95,7 +95,7 @@ impl Quotas {
     }
 
     /// The quota of this kind that applies to a client, if any.
-    pub(crate) fn share(&self, kind: Kind, caller: &Caller) -> Option<Share> {
+    pub(crate) fn share(&self, kind: Kind, caller: &Caller) -> Option<ClientQuota> {
         if self.kinds.load(Ordering::Relaxed) & kind.bit() == 0 {
             return None;
         }
@@ -127,13 +127,13 @@ impl Quotas {
     }
 
     /// The request time quota, if the I/O layer must time this request. See [`Quotas::record_time`].
-    pub fn timed(&self, caller: &Caller, incoming: &Incoming) -> Option<Share> {
+    pub fn timed(&self, caller: &Caller, incoming: &Incoming) -> Option<ClientQuota> {
         let share = self.share(Kind::Time, caller)?;
         (!is_of_node(caller, incoming)).then_some(share)
     }
 
     /// Records the duration of a timed request.
-    pub fn record_time(&self, share: &Share, time: Duration, now: Instant) {
+    pub fn record_time(&self, share: &ClientQuota, time: Duration, now: Instant) {
         let percent = time.as_secs_f64() * 100.0;
         let mut clients = lock(&self.time);
         clients
@@ -142,13 +142,13 @@ impl Quotas {
     }
 
     /// The maximum size of one fetch response. A larger one could never fit the quota.
-    pub(crate) fn fetch_bytes_max(&self, share: &Share) -> usize {
+    pub(crate) fn fetch_bytes_max(&self, share: &ClientQuota) -> usize {
         (share.quota * self.windows.shortest().as_secs_f64()) as usize
     }
 
     /// Records a consumer's fetched bytes and returns the throttle time in milliseconds. Returns it as `Err` if the
     /// response must be empty.
-    pub(crate) fn fetch(&self, share: &Share, bytes: usize, now: Instant) -> Result<i32, i32> {
+    pub(crate) fn fetch(&self, share: &ClientQuota, bytes: usize, now: Instant) -> Result<i32, i32> {
         let mut clients = lock(&self.fetched);
         let rate = clients.get(&share.of, now);
         let taken = rate.take(bytes as f64, share.quota, self.windows, now);

@@ -36,26 +36,26 @@ use milena_protocol::FetchRequest;
 
 use crate::stripes::{STRIPES, Stripes, key_of};
 use session::{EPOCH_INITIAL, Session, forgotten_of, requested_partitions};
-use table::{Lookup, Open, Table};
+use table::{Lookup, OwnedSession, Table};
 
 pub use session::{
-    RequestedPartition, Cursor, FetchKey, FetchParameters, FetchAuthState, Looked, NextRead,
+    RequestedPartition, Cursor, FetchKey, FetchParameters, FetchAuthState, PartitionResult, NextRead,
 };
 pub use table::SessionOwner;
 
 /// Session epoch of a request outside of any session, or one that closes its session.
 const EPOCH_FINAL: i32 = -1;
 /// The stale watches of a stripe are not swept until it has more than this many watches.
-const WATCHES_FEW: usize = 1000 / STRIPES;
+const SWEEP_AT_MIN: usize = 1000 / STRIPES;
 /// A session's last use is recorded at most this often, so that most fetches do not lock the table of all sessions.
 const USE_RECORDED_EVERY: Duration = Duration::from_secs(1);
 
-type Shared = Arc<Mutex<Session>>;
+type SharedSession = Arc<Mutex<Session>>;
 
 /// The partitions and session of one fetch.
 #[derive(Clone)]
 pub struct FetchContext {
-    session: Option<(i32, Shared)>,
+    session: Option<(i32, SharedSession)>,
     /// All requested partitions for a full fetch, or `None` for an incremental one.
     whole: Option<Vec<RequestedPartition>>,
 }
@@ -103,7 +103,7 @@ impl FetchContext {
     }
 
     /// Records the results of a read. Partitions at rest are not read again until they change.
-    pub fn looked(&self, all: &[Looked]) {
+    pub fn looked(&self, all: &[PartitionResult]) {
         if let Some((_, session)) = &self.session {
             let mut session = lock(session);
             all.iter().for_each(|looked| session.looked(looked));
@@ -111,7 +111,7 @@ impl FetchContext {
     }
 
     /// Drops unchanged partitions from an incremental response, and remembers what is sent.
-    pub fn record_sent(&self, all: &mut Vec<Looked>) {
+    pub fn record_sent(&self, all: &mut Vec<PartitionResult>) {
         let Some((_, session)) = &self.session else {
             return;
         };
@@ -170,12 +170,12 @@ impl Watched {
             !watches.is_empty()
         });
         self.count = self.by_partition.values().map(Vec::len).sum();
-        self.sweep_at = (2 * self.count).max(WATCHES_FEW);
+        self.sweep_at = (2 * self.count).max(SWEEP_AT_MIN);
     }
 }
 
 /// Session statistics.
-pub struct SessionsSeen {
+pub struct SessionStats {
     pub sessions: usize,
     pub partitions: usize,
     /// Sessions evicted since startup.
@@ -229,7 +229,7 @@ impl FetchSessions {
         }
     }
 
-    pub fn seen(&self) -> SessionsSeen {
+    pub fn seen(&self) -> SessionStats {
         lock(&self.table).statistics()
     }
 
@@ -294,7 +294,7 @@ impl FetchSessions {
         }
         let partitions = session.len();
         let session = Arc::new(Mutex::new(session));
-        let open = Open {
+        let open = OwnedSession {
             owner: owner.principal.clone(),
             session: session.clone(),
         };

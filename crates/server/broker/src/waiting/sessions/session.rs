@@ -84,7 +84,7 @@ pub struct FetchAuthState {
 }
 
 /// The result of reading one partition.
-pub struct Looked {
+pub struct PartitionResult {
     pub requested: RequestedPartition,
     pub data: PartitionData,
     pub next_read: NextRead,
@@ -289,7 +289,7 @@ impl Session {
         partitions.collect()
     }
 
-    pub fn looked(&mut self, looked: &Looked) {
+    pub fn looked(&mut self, looked: &PartitionResult) {
         let RequestedPartition { key, changes, .. } = &looked.requested;
         let Some(entry) = self.partitions.get_mut(key) else {
             return;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use milena_auth::Principal;
 use milena_base::{ErrorCode, Instant, Prng};
 
-use super::{SessionsSeen, Shared, lock};
+use super::{SessionStats, SharedSession, lock};
 use crate::stripes::Stripes;
 
 /// A session that has been idle for this long may be evicted.
@@ -29,22 +29,22 @@ pub struct SessionOwner<'a> {
     pub is_follower: bool,
 }
 
-pub(super) struct Open {
+pub(super) struct OwnedSession {
     pub owner: Arc<Principal>,
-    pub session: Shared,
+    pub session: SharedSession,
 }
 
 /// The sessions by id. It changes only under the lock of the [`Table`].
 #[derive(Default)]
-pub(super) struct Lookup(Stripes<Mutex<BTreeMap<i32, Open>>>);
+pub(super) struct Lookup(Stripes<Mutex<BTreeMap<i32, OwnedSession>>>);
 
 impl Lookup {
-    fn stripe(&self, id: i32) -> MutexGuard<'_, BTreeMap<i32, Open>> {
+    fn stripe(&self, id: i32) -> MutexGuard<'_, BTreeMap<i32, OwnedSession>> {
         lock(self.0.of(id.unsigned_abs().into()))
     }
 
     /// The session, if it belongs to the principal. A delegation token counts as its owner.
-    pub fn find(&self, id: i32, principal: &Principal) -> Option<Shared> {
+    pub fn find(&self, id: i32, principal: &Principal) -> Option<SharedSession> {
         let stripe = self.stripe(id);
         let open = stripe.get(&id)?;
         (open.owner.as_str() == principal.as_str()).then(|| open.session.clone())
@@ -88,8 +88,8 @@ impl Table {
         }
     }
 
-    pub fn statistics(&self) -> SessionsSeen {
-        SessionsSeen {
+    pub fn statistics(&self) -> SessionStats {
+        SessionStats {
             sessions: self.sessions.len(),
             partitions: self.partitions,
             evicted: self.evicted,
@@ -99,7 +99,7 @@ impl Table {
     /// Adds a session and returns its id, or `None` if it is empty or does not fit.
     pub fn open(
         &mut self,
-        open: Open,
+        open: OwnedSession,
         is_follower: bool,
         partitions: usize,
         now: Instant,
@@ -218,7 +218,7 @@ mod tests {
     const NOW: Instant = Instant::ZERO;
 
     fn open(table: &mut Table, is_follower: bool, partitions: usize) -> Option<i32> {
-        let open = Open {
+        let open = OwnedSession {
             owner: Arc::new(Principal::ANONYMOUS),
             session: Arc::new(Mutex::new(Session::new(true, NOW, NOW))),
         };

@@ -44,11 +44,11 @@ fn sessions() -> FetchSessions {
 }
 
 /// Simulates reading the fetch's partitions, finding this high watermark and no records.
-fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<Looked> {
+fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -> Vec<PartitionResult> {
     let requested = first_page(context);
     let ids = requested.iter().map(|s| (s, id(s.key.partition)));
     sessions.watch(context, ids);
-    let looked = requested.into_iter().map(|requested| Looked {
+    let looked = requested.into_iter().map(|requested| PartitionResult {
         requested,
         data: PartitionData {
             high_watermark,
@@ -63,7 +63,7 @@ fn look(sessions: &FetchSessions, context: &FetchContext, high_watermark: i64) -
 }
 
 /// The partitions in the response.
-fn sent_partitions(context: &FetchContext, mut looked: Vec<Looked>) -> Vec<i32> {
+fn sent_partitions(context: &FetchContext, mut looked: Vec<PartitionResult>) -> Vec<i32> {
     context.record_sent(&mut looked);
     looked.iter().map(|l| l.requested.key.partition).collect()
 }
@@ -134,7 +134,7 @@ fn a_fetch_reads_changed_partitions_and_periodically_all() {
         log_start_offset: 0,
         ..PartitionData::default()
     };
-    let looked = before.into_iter().map(|requested| Looked {
+    let looked = before.into_iter().map(|requested| PartitionResult {
         requested,
         data: data.clone(),
         next_read: NextRead::OnChange,

@@ -34,7 +34,7 @@ enum Session {
 
 /// A request whose response was not checked yet.
 #[derive(Debug)]
-struct Sent {
+struct PendingRequest {
     user: &'static str,
     api: ApiKey,
     version: i16,
@@ -49,7 +49,7 @@ struct Run {
     node: Node,
     prng: Prng,
     acls: BTreeSet<(&'static str, Acl)>,
-    sent: Vec<Sent>,
+    sent: Vec<PendingRequest>,
     /// The next epoch of each session.
     epochs: BTreeMap<Session, i32>,
     /// The fetch sessions, with the version that each uses. The newest is last.
@@ -234,7 +234,7 @@ impl Run {
         let node = &mut self.node.inner;
         node.principal = Some(Principal::user(user));
         let on = node.connect();
-        self.sent.push(Sent {
+        self.sent.push(PendingRequest {
             user,
             api: R::API_KEY,
             version,
@@ -261,7 +261,7 @@ impl Run {
         }
     }
 
-    fn check(&mut self, sent: &Sent, response: &[u8], topic: usize) {
+    fn check(&mut self, sent: &PendingRequest, response: &[u8], topic: usize) {
         let contains = |part: &[u8]| response.windows(part.len()).any(|window| window == part);
         let has = |acl| self.acls.contains(&(sent.user, acl));
         if contains(TOPICS[topic].as_bytes()) || contains(&self.node.ids[topic].0) {
@@ -284,7 +284,7 @@ impl Run {
         }
     }
 
-    fn track_fetch_session(&mut self, sent: &Sent, response: &FetchResponse) {
+    fn track_fetch_session(&mut self, sent: &PendingRequest, response: &FetchResponse) {
         match sent.session {
             // A rejected request does not advance the epoch.
             Some(session) if response.error_code != 0 => {

@@ -12,11 +12,11 @@ use milena_base::{ErrorCode, Uuid};
 use milena_protocol::{CreateAclsRequest, Json, Request, denial};
 
 pub use people::user_names;
-use people::{Right, Who};
+use people::{Grant, TestUser};
 
 /// The kind of listener that receives a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum On {
+pub enum Listener {
     Brokers,
     Controllers,
 }
@@ -24,14 +24,14 @@ pub enum On {
 /// A node with an authorizer whose super user is `root`.
 pub trait Node {
     /// Sends a request as this user and returns the response.
-    fn request_as<R: Request>(&mut self, user: &str, on: On, version: i16, request: &R) -> R::Response;
+    fn request_as<R: Request>(&mut self, user: &str, on: Listener, version: i16, request: &R) -> R::Response;
 
     /// Lets some time pass.
     fn wait(&mut self);
 }
 
 /// The authorization error codes. All others arise after authorization.
-const REFUSALS: &[ErrorCode] = &[
+const AUTHORIZATION_ERRORS: &[ErrorCode] = &[
     ErrorCode::TopicAuthorizationFailed,
     ErrorCode::GroupAuthorizationFailed,
     ErrorCode::ClusterAuthorizationFailed,
@@ -87,11 +87,11 @@ impl<N: Node> Table<'_, N> {
 
     /// Sends a request as every user.
     pub fn probe<R: Request>(&mut self, what: &str, version: i16, request: &R) {
-        self.probe_on(On::Brokers, what, version, request, |_| ());
+        self.probe_on(Listener::Brokers, what, version, request, |_| ());
     }
 
     pub fn probe_controllers<R: Request>(&mut self, what: &str, version: i16, request: &R) {
-        self.probe_on(On::Controllers, what, version, request, |_| ());
+        self.probe_on(Listener::Controllers, what, version, request, |_| ());
     }
 
     /// Like `ask`, running `before` ahead of each request.
@@ -102,12 +102,12 @@ impl<N: Node> Table<'_, N> {
         request: &R,
         before: impl Fn(&mut Self),
     ) {
-        self.probe_on(On::Brokers, what, version, request, before);
+        self.probe_on(Listener::Brokers, what, version, request, before);
     }
 
     fn probe_on<R: Request>(
         &mut self,
-        on: On,
+        on: Listener,
         what: &str,
         version: i16,
         request: &R,
@@ -128,7 +128,7 @@ impl<N: Node> Table<'_, N> {
 
     /// Sends one request as a user, without recording it.
     pub fn as_user<R: Request>(&mut self, user: &str, version: i16, request: &R) -> R::Response {
-        self.node.request_as(user, On::Brokers, version, request)
+        self.node.request_as(user, Listener::Brokers, version, request)
     }
 
     /// Records the result of `probe` for each user, identified by name and number.
@@ -138,7 +138,7 @@ impl<N: Node> Table<'_, N> {
         version: i16,
         mut probe: impl FnMut(&mut Self, &str, usize) -> R::Response,
     ) {
-        let mut outcomes: BTreeMap<Who, String> = BTreeMap::new();
+        let mut outcomes: BTreeMap<TestUser, String> = BTreeMap::new();
         let mut refusals: BTreeMap<String, Option<Json>> = BTreeMap::new();
         for (number, who) in people::everybody().enumerate() {
             let response = probe(self, &who.name(), number);
@@ -150,8 +150,8 @@ impl<N: Node> Table<'_, N> {
         }
         let api = format!("{:?}", R::API_KEY);
         let _ = writeln!(self.text, "\n== {api} v{version}{what}");
-        self.write_outcomes(&outcomes, "with nothing", Who::NoGrants, Who::Only);
-        self.write_outcomes(&outcomes, "with everything", Who::Everybody, Who::AllBut);
+        self.write_outcomes(&outcomes, "with nothing", TestUser::NoGrants, TestUser::Only);
+        self.write_outcomes(&outcomes, "with everything", TestUser::AllGrants, TestUser::AllBut);
         let mut refusals: Vec<Json> = refusals.into_values().flatten().collect();
         refusals.dedup();
         for refusal in refusals {
@@ -160,7 +160,7 @@ impl<N: Node> Table<'_, N> {
     }
 
     /// Records one user's result, and the permissions that change it.
-    fn write_outcomes(&mut self, outcomes: &BTreeMap<Who, String>, with: &str, who: Who, near: fn(Right) -> Who) {
+    fn write_outcomes(&mut self, outcomes: &BTreeMap<TestUser, String>, with: &str, who: TestUser, near: fn(Grant) -> TestUser) {
         let usual = &outcomes[&who];
         let _ = writeln!(self.text, "{with}: {usual}");
         for right in people::GRANTS {
@@ -215,7 +215,7 @@ fn refusal(name: &str, value: &Json) -> Option<ErrorCode> {
         return None;
     };
     let code = i16::try_from(*code).ok().and_then(ErrorCode::from_code);
-    code.filter(|code| name.ends_with("rrorCode") && REFUSALS.contains(code))
+    code.filter(|code| name.ends_with("rrorCode") && AUTHORIZATION_ERRORS.contains(code))
 }
 
 /// The first part of a response that has an authorization error.

@@ -7,7 +7,7 @@ use milena_protocol::Str;
 use milena_protocol::create_acls_request::AclCreation;
 
 /// An operation on the tested resources of one type.
-pub type Right = (ResourceType, AclOperation);
+pub type Grant = (ResourceType, AclOperation);
 
 macro_rules! grants {
     ($($kind:ident: $($operation:ident)*;)*) => {
@@ -15,7 +15,7 @@ macro_rules! grants {
     };
 }
 
-pub const GRANTS: &[Right] = grants! {
+pub const GRANTS: &[Grant] = grants! {
     Topic: Read Write Create Delete Alter Describe DescribeConfigs AlterConfigs All;
     Group: Read Delete Describe DescribeConfigs AlterConfigs All;
     Cluster: Create Alter Describe ClusterAction DescribeConfigs AlterConfigs IdempotentWrite All;
@@ -37,36 +37,36 @@ fn pattern(kind: ResourceType) -> (&'static str, PatternType) {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum TestUser {
     NoGrants,
-    Only(Right),
-    Everybody,
+    Only(Grant),
+    AllGrants,
     /// A user who is allowed everything except this.
-    AllBut(Right),
+    AllBut(Grant),
 }
 
-impl Who {
+impl TestUser {
     /// The name to log in with.
     pub fn name(self) -> String {
-        let of = |(kind, operation): Right| format!("{kind}-{operation}").to_lowercase();
+        let of = |(kind, operation): Grant| format!("{kind}-{operation}").to_lowercase();
         match self {
-            Who::NoGrants => "nobody".into(),
-            Who::Only(right) => format!("only-{}", of(right)),
-            Who::Everybody => "everybody".into(),
-            Who::AllBut(right) => format!("but-{}", of(right)),
+            TestUser::NoGrants => "nobody".into(),
+            TestUser::Only(right) => format!("only-{}", of(right)),
+            TestUser::AllGrants => "everybody".into(),
+            TestUser::AllBut(right) => format!("but-{}", of(right)),
         }
     }
 
     pub fn label(self) -> String {
         match self {
-            Who::Only((kind, operation)) => format!("and {operation} on {kind}"),
-            Who::AllBut((kind, operation)) => format!("but {operation} on {kind}"),
-            Who::NoGrants | Who::Everybody => self.name(),
+            TestUser::Only((kind, operation)) => format!("and {operation} on {kind}"),
+            TestUser::AllBut((kind, operation)) => format!("but {operation} on {kind}"),
+            TestUser::NoGrants | TestUser::AllGrants => self.name(),
         }
     }
 
     fn acls(self) -> Vec<AclCreation> {
-        let acl = |permission: Permission, (kind, operation): Right| {
+        let acl = |permission: Permission, (kind, operation): Grant| {
             let (name, pattern_type) = pattern(kind);
             AclCreation {
                 resource_type: kind.code(),
@@ -81,30 +81,30 @@ impl Who {
         let kinds = ResourceType::ALL.iter().skip(1);
         let all = || kinds.map(|kind| acl(Permission::Allow, (*kind, AclOperation::All)));
         match self {
-            Who::NoGrants => Vec::new(),
-            Who::Only(right) => vec![acl(Permission::Allow, right)],
-            Who::Everybody => all().collect(),
-            Who::AllBut(right) => all().chain([acl(Permission::Deny, right)]).collect(),
+            TestUser::NoGrants => Vec::new(),
+            TestUser::Only(right) => vec![acl(Permission::Allow, right)],
+            TestUser::AllGrants => all().collect(),
+            TestUser::AllBut(right) => all().chain([acl(Permission::Deny, right)]).collect(),
         }
     }
 }
 
-pub fn everybody() -> impl Iterator<Item = Who> {
+pub fn everybody() -> impl Iterator<Item = TestUser> {
     let grants = || GRANTS.iter().copied();
-    let single = [Who::NoGrants, Who::Everybody].into_iter();
+    let single = [TestUser::NoGrants, TestUser::AllGrants].into_iter();
     single
-        .chain(grants().map(Who::Only))
-        .chain(grants().map(Who::AllBut))
+        .chain(grants().map(TestUser::Only))
+        .chain(grants().map(TestUser::AllBut))
 }
 
 /// The ACLs of all users.
 pub fn acls() -> Vec<AclCreation> {
-    everybody().flat_map(Who::acls).collect()
+    everybody().flat_map(TestUser::acls).collect()
 }
 
 /// The users that a node must authenticate.
 pub fn user_names() -> Vec<String> {
-    let mut names: Vec<String> = everybody().map(Who::name).collect();
+    let mut names: Vec<String> = everybody().map(TestUser::name).collect();
     names.push("root".into());
     names
 }

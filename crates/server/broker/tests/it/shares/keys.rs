@@ -90,7 +90,7 @@ fn a_group_may_wait_for_the_end_of_transactions() {
         let builder = BatchBuilder::new(Codec::NONE);
         let mut builder = builder.producer(7, 0, 0).transactional(true);
         let record = NewRecord {
-            timestamp: MADE,
+            timestamp: RECORD_TIMESTAMP,
             ..Default::default()
         };
         builder.append(record).unwrap();

@@ -6,14 +6,14 @@ use milena_base::TopicIdPartition;
 
 use super::*;
 
-const TOMORROW: (&str, &str) = ("not-before", "9223372036854775807");
+const FAR_FUTURE_HEADER: (&str, &str) = ("not-before", "9223372036854775807");
 
 fn produce_values(node: &mut TestNode, sizes: &[usize]) {
     let mut builder = BatchBuilder::new(Codec::NONE);
     for size in sizes {
         let value = vec![b'x'; *size];
         let record = NewRecord {
-            timestamp: MADE,
+            timestamp: RECORD_TIMESTAMP,
             value: Some(&value),
             ..NewRecord::default()
         };
@@ -98,7 +98,7 @@ fn one_fetch_of_a_single_record_gets_past_many_delayed_ones() {
     let mut node = start();
     let topic = create(&mut node, "t", &[]);
     begin(&mut node, topic, &[("share.not.before.max.ms", "86400000")]);
-    (0..60).for_each(|_| produce_with(&mut node, "t", 1000, TOMORROW));
+    (0..60).for_each(|_| produce_with(&mut node, "t", 1000, FAR_FUTURE_HEADER));
     produce(&mut node, "t", 1);
     let mut member = Member::of(&mut node, "a", topic);
     assert_eq!(member.fetch(&mut node, &[], 1), [(60_000, 60_000, 1)]);
@@ -112,7 +112,7 @@ fn delivery_pauses_at_the_message_limit_of_the_state_topic_and_resumes() {
     let topic = create(&mut node, "t", &[]);
     begin(&mut node, topic, &[("share.not.before.max.ms", "20000")]);
     for _ in 0..50 {
-        produce_with(&mut node, "t", 1, TOMORROW);
+        produce_with(&mut node, "t", 1, FAR_FUTURE_HEADER);
         produce(&mut node, "t", 1);
     }
     let mut member = Member::of(&mut node, "a", topic);

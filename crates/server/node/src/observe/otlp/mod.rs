@@ -20,7 +20,7 @@ use crate::observe::metrics::show_metrics;
 use settings::Settings;
 
 /// The retry interval for an unreachable collector, until the next push is due.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const CONTENT_TYPE: &str = "application/x-protobuf";
 
 /// Pushes periodically until the node stops.
@@ -53,10 +53,10 @@ pub async fn watch(edge: Arc<Edge>) {
                 warn!(count, "metrics can't be sent to {to}: {reason}");
             }
             // The next push supersedes this one.
-            if push.is_empty() || Instant::now() + AGAIN_AFTER >= next {
+            if push.is_empty() || Instant::now() + RETRY_INTERVAL >= next {
                 break;
             }
-            sleep(AGAIN_AFTER).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 }

@@ -12,13 +12,13 @@ use rustix::net::SendFlags;
 use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// Linux reports CPU time in hundredths of a second.
-const TICKS_EACH_SECOND: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 /// A thread with this niceness gets about a tenth of a contended core.
 const NICENESS: i32 = 10;
 
 /// Sends bytes that more bytes will follow at once, so that they can share a packet.
 pub fn send_more(socket: BorrowedFd<'_>, bytes: &[u8]) -> io::Result<usize> {
-    Ok(rustix::net::send(socket, bytes, SendFlags::MORE)?)
+    Ok(rustix::net::send(socket, bytes, SendFlags::PROPERTIES)?)
 }
 
 /// Sends at most `length` bytes of a file without copying them. Returns 0 at the end of the file.
@@ -82,7 +82,7 @@ fn on_core(dir: &Path) -> Option<Duration> {
     let mut numbers = numbers.split_whitespace().skip(11);
     let mut next = || numbers.next()?.parse::<u64>().ok();
     let ticks = next()? + next()?;
-    Some(Duration::from_secs_f64(ticks as f64 / TICKS_EACH_SECOND))
+    Some(Duration::from_secs_f64(ticks as f64 / TICKS_PER_SECOND))
 }
 
 /// The CPU time of all threads with this name.

@@ -3,8 +3,8 @@
 use milena_disk::SimDisk;
 use milena_testkit::for_each_seed;
 
-use super::life::Life;
-use super::model::Compared;
+use super::life::Workload;
+use super::model::ComparisonCounts;
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -15,7 +15,7 @@ struct Counts {
 
 #[test]
 fn a_crash_at_any_step_of_a_cleaning_loses_no_record() {
-    let (mut counts, mut compared) = (Counts::default(), Compared::default());
+    let (mut counts, mut compared) = (Counts::default(), ComparisonCounts::default());
     // With `MILENA_CLEAN_SEEDS`, the test runs that many seeds, and crashes at each operation.
     let (seeds, step) = match std::env::var("MILENA_CLEAN_SEEDS") {
         Ok(count) => (count.parse().expect("a number of seeds"), 1),
@@ -32,9 +32,9 @@ fn a_crash_at_any_step_of_a_cleaning_loses_no_record() {
 }
 
 /// Cleans a log twice, with a crash in the second cleaning. Returns the number of disk operations of that cleaning.
-fn one(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut Compared) -> u64 {
+fn one(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut ComparisonCounts) -> u64 {
     let disk = SimDisk::new(seed);
-    let mut life = Life::new(seed, &disk);
+    let mut life = Workload::new(seed, &disk);
     life.grow(50);
     life.clean(None).expect("it is cleaned");
     life.now += 600;
@@ -65,8 +65,8 @@ fn one(seed: u64, crash_at: Option<u64>, counts: &mut Counts, compared: &mut Com
     changes
 }
 
-fn lives_on(mut life: Life, counts: &mut Counts, compared: &mut Compared) {
-    let swaps = |life: &Life| {
+fn lives_on(mut life: Workload, counts: &mut Counts, compared: &mut ComparisonCounts) {
+    let swaps = |life: &Workload| {
         let names = life.fixture.file_names();
         names.iter().filter(|name| name.ends_with(".swap")).count()
     };

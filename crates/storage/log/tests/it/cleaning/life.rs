@@ -10,7 +10,7 @@ use milena_log::{
 use milena_records::{BatchBuilder, Compression, NewRecord, ValidBatch};
 use milena_testkit::for_each_seed;
 
-use super::model::{Compared, End, Model, Stored};
+use super::model::{ComparisonCounts, TxnEnd, Model, Stored};
 use super::{cleaner, compacted};
 use crate::harness::*;
 
@@ -19,7 +19,7 @@ const PRODUCERS: u64 = 4;
 /// The time at which all cleaning tests begin.
 const BEGIN: i64 = 10_000;
 
-pub struct Life {
+pub struct Workload {
     pub prng: Prng,
     pub fixture: LogFixture,
     pub log: Log,
@@ -43,11 +43,11 @@ struct Counts {
 
 #[test]
 fn random_operations_always_keep_the_newest_record_of_each_key() {
-    let (mut counts, mut compared) = (Counts::default(), Compared::default());
+    let (mut counts, mut compared) = (Counts::default(), ComparisonCounts::default());
     for_each_seed(30, |seed| {
         counts.lives += 1;
         let disk = SimDisk::new(seed);
-        let mut life = Life::new(seed, &disk);
+        let mut life = Workload::new(seed, &disk);
         for _ in 0..120 {
             life.step(&mut counts);
             life.check(&mut compared);
@@ -59,8 +59,8 @@ fn random_operations_always_keep_the_newest_record_of_each_key() {
     assert!(compared.tombstones_kept > 100 && compared.tombstones_removed > 100);
 }
 
-impl Life {
-    pub fn new(seed: u64, disk: &SimDisk) -> Life {
+impl Workload {
+    pub fn new(seed: u64, disk: &SimDisk) -> Workload {
         let mut prng = Prng::new(seed);
         let options = LogOptions {
             segment_bytes: 800 + prng.below(3_000) as u32,
@@ -72,7 +72,7 @@ impl Life {
         disk.sync_dir(Path::new("/")).expect("a fresh disk");
         let log = fixture.open(OpenHints::NEW).0;
         let keys_max = 4 + prng.below(40);
-        Life {
+        Workload {
             log,
             fixture,
             model: Model::default(),
@@ -117,7 +117,7 @@ impl Life {
         remove_files(&*self.fixture.disk, &due).expect("they go");
     }
 
-    fn check(&self, compared: &mut Compared) {
+    fn check(&self, compared: &mut ComparisonCounts) {
         let retention = self.fixture.options.delete_retention_ms;
         self.model.check(&self.log, retention, compared);
     }
@@ -209,11 +209,11 @@ impl Life {
     }
 
     /// The same log on another disk. It is not opened yet.
-    pub fn on(&self, disk: &SimDisk) -> Life {
+    pub fn on(&self, disk: &SimDisk) -> Workload {
         let mut fixture = LogFixture::simulated(&SimDisk::new(1), self.fixture.options.clone());
         let log = fixture.open_elsewhere();
         fixture.disk = std::sync::Arc::new(disk.clone());
-        Life {
+        Workload {
             prng: self.prng.clone(),
             fixture,
             log,
@@ -306,7 +306,7 @@ impl Life {
         let commit = self.prng.chance(1, 2);
         let producer = which as i64;
         let marker = self.append(marker(producer, 0, commit), AppendOrigin::Coordinator);
-        self.model.txn_ends.push(End {
+        self.model.txn_ends.push(TxnEnd {
             producer,
             marker,
             commit,

@@ -17,7 +17,7 @@ pub struct Stored {
 
 /// The end of a producer's transaction: committed or aborted, up to an offset.
 #[derive(Clone, Copy, Debug)]
-pub struct End {
+pub struct TxnEnd {
     pub producer: i64,
     pub marker: i64,
     pub commit: bool,
@@ -26,7 +26,7 @@ pub struct End {
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub records: BTreeMap<i64, Stored>,
-    pub txn_ends: Vec<End>,
+    pub txn_ends: Vec<TxnEnd>,
     /// Producer epoch and last sequence number of each producer.
     pub sequences: BTreeMap<i64, i32>,
     /// The same values at each log end offset.
@@ -43,7 +43,7 @@ pub struct Model {
 
 /// Number of comparisons, for the report.
 #[derive(Debug, Default)]
-pub struct Compared {
+pub struct ComparisonCounts {
     pub looks: u64,
     pub records: u64,
     pub keys: u64,
@@ -65,7 +65,7 @@ impl Model {
         self.end = end;
     }
 
-    fn end_of(&self, offset: i64, producer: i64) -> Option<End> {
+    fn end_of(&self, offset: i64, producer: i64) -> Option<TxnEnd> {
         let txn_ends = self.txn_ends.iter();
         let mut of = txn_ends.filter(|end| end.producer == producer && end.marker > offset);
         of.next().copied()
@@ -102,7 +102,7 @@ impl Model {
     }
 
     /// Compares a log with the model. `now` is the time of the last cleaning.
-    pub fn check(&self, log: &Log, delete_retention_ms: i64, compared: &mut Compared) {
+    pub fn check(&self, log: &Log, delete_retention_ms: i64, compared: &mut ComparisonCounts) {
         let reader = log.reader();
         let found = read_all(&reader, log.log_end());
         compared.looks += 1;
@@ -153,7 +153,7 @@ impl Model {
         reader: &LogReader,
         found: &BTreeMap<i64, Stored>,
         log: &Log,
-        compared: &mut Compared,
+        compared: &mut ComparisonCounts,
     ) {
         let stable = reader.last_stable_offset(log.log_end());
         let mut seen = Vec::new();

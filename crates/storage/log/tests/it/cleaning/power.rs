@@ -7,8 +7,8 @@ use milena_disk::SimDisk;
 use milena_log::{CleanError, Fault, Flush, OpenHints};
 use milena_testkit::for_each_seed;
 
-use super::life::Life;
-use super::model::Compared;
+use super::life::Workload;
+use super::model::ComparisonCounts;
 use crate::harness::at;
 
 const STEPS: u64 = 70;
@@ -21,8 +21,8 @@ struct Counts {
 }
 
 /// A log up to its crash, and the records that have to survive.
-struct Lived {
-    life: Life,
+struct CrashRun {
+    life: Workload,
     disk: SimDisk,
     changes: u64,
     /// The log end offset after the last successful append, and after the last successful flush.
@@ -35,16 +35,16 @@ struct Lived {
 
 #[test]
 fn a_compacted_log_is_recovered_after_any_power_cut() {
-    let (mut counts, mut compared) = (Counts::default(), Compared::default());
+    let (mut counts, mut compared) = (Counts::default(), ComparisonCounts::default());
     // With `MILENA_CLEAN_SEEDS`, the test runs that many seeds, and crashes at each operation.
     let (seeds, step) = match std::env::var("MILENA_CLEAN_SEEDS") {
         Ok(count) => (count.parse().expect("a number of seeds"), 1),
         Err(_) => (8, 11),
     };
     for_each_seed(seeds, |seed| {
-        let changes = Lived::new(seed, None).changes;
+        let changes = CrashRun::new(seed, None).changes;
         for crash_at in (1 + seed % step..=changes).step_by(step as usize) {
-            let lived = Lived::new(seed, Some(crash_at));
+            let lived = CrashRun::new(seed, Some(crash_at));
             assert!(lived.disk.crashed().is_some(), "no crash at {crash_at}");
             for how in 0..4 {
                 lived.comes_back(seed, crash_at, how, &mut counts, &mut compared);
@@ -55,11 +55,11 @@ fn a_compacted_log_is_recovered_after_any_power_cut() {
     assert!(counts.dropped_segments > 10 && counts.kept_behind_gaps > 100);
 }
 
-impl Lived {
-    fn new(seed: u64, crash_at: Option<u64>) -> Lived {
+impl CrashRun {
+    fn new(seed: u64, crash_at: Option<u64>) -> CrashRun {
         let disk = SimDisk::new(seed);
-        let mut lived = Lived {
-            life: Life::new(seed, &disk),
+        let mut lived = CrashRun {
+            life: Workload::new(seed, &disk),
             changes: 0,
             taken: Offset::ZERO,
             flushed: Offset::ZERO,
@@ -113,7 +113,7 @@ impl Lived {
         nth: u64,
         how: u64,
         counts: &mut Counts,
-        compared: &mut Compared,
+        compared: &mut ComparisonCounts,
     ) {
         let after = self.disk.fork(seed ^ nth << 8 ^ how << 40);
         let promised = match how {

@@ -15,7 +15,7 @@ use milena_testkit::for_each_seed;
 
 use node::Node;
 use script::Script;
-use truth::Truth;
+use truth::ExpectedState;
 
 pub const ROOT: &str = "/data";
 
@@ -87,7 +87,7 @@ fn extent() -> (u64, u64) {
     }
 }
 
-fn comes_back(disk: &SimDisk, truth: &Truth, how: Stop, what: &str, counts: &mut Counts) {
+fn comes_back(disk: &SimDisk, truth: &ExpectedState, how: Stop, what: &str, counts: &mut Counts) {
     let whole = disk.fork(1);
     let before = whole.mutations();
     let mut node = Node::start(&whole, truth).unwrap_or_else(|e| panic!("{what}: {e}"));
@@ -113,10 +113,10 @@ fn comes_back(disk: &SimDisk, truth: &Truth, how: Stop, what: &str, counts: &mut
 /// Crashes several times during the recovery. The next recovery has to give the same log.
 fn recovery_is_idempotent(
     disk: &SimDisk,
-    truth: &Truth,
+    truth: &ExpectedState,
     how: Stop,
     changes: u64,
-    expected: &node::AfterPowerCut,
+    expected: &node::RecoveredState,
     what: &str,
     counts: &mut Counts,
 ) {
@@ -150,7 +150,7 @@ fn recovery_is_idempotent(
 }
 
 /// The recovered log accepts records, and keeps them after a flush.
-fn goes_on(mut node: Node, disk: &SimDisk, truth: &Truth, found: &node::AfterPowerCut, what: &str) {
+fn goes_on(mut node: Node, disk: &SimDisk, truth: &ExpectedState, found: &node::RecoveredState, what: &str) {
     let mut truth = truth.after(found);
     for _ in 0..3 {
         node.append_plain(&mut truth, 50)

@@ -16,7 +16,7 @@ use milena_records::{
 };
 
 use super::root;
-use super::truth::{Stored, Truth};
+use super::truth::{Stored, ExpectedState};
 
 /// Any error. In these tests, all errors come from the disk.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl From<io::Error> for TestError {
     }
 }
 
-pub type Done = Result<(), TestError>;
+pub type TestResult = Result<(), TestError>;
 
 pub struct Node {
     pub dir: LogDir,
@@ -80,7 +80,7 @@ fn options(scale: usize) -> LogOptions {
 }
 
 impl Node {
-    pub fn start(disk: &SimDisk, truth: &Truth) -> Result<Node, TestError> {
+    pub fn start(disk: &SimDisk, truth: &ExpectedState) -> Result<Node, TestError> {
         let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut dir = LogDir::lock(disk.clone(), root())?;
         dir.load()?;
@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// Appends as leader. The batch is added to the truth first, since a crash may leave it in the log.
-    pub fn append(&mut self, truth: &mut Truth, batch: ValidBatch, origin: AppendOrigin) -> Done {
+    pub fn append(&mut self, truth: &mut ExpectedState, batch: ValidBatch, origin: AppendOrigin) -> TestResult {
         let base = self.log.log_end();
         let mut stamped = batch.clone();
         stamped.stamp(base, self.epoch, None);
@@ -117,7 +117,7 @@ impl Node {
         Ok(())
     }
 
-    fn taken(&mut self, truth: &mut Truth, base: Offset, done: LogAppended) {
+    fn taken(&mut self, truth: &mut ExpectedState, base: Offset, done: LogAppended) {
         if done.duplicate {
             truth.batches.retain(|batch| batch.base < base);
         }
@@ -125,14 +125,14 @@ impl Node {
         self.owed.extend(done.rolled);
     }
 
-    pub fn append_plain(&mut self, truth: &mut Truth, value_bytes: usize) -> Done {
+    pub fn append_plain(&mut self, truth: &mut ExpectedState, value_bytes: usize) -> TestResult {
         let count = 1 + value_bytes % 4;
         let batch = build(truth.now.wall, None, value_bytes * truth.scale, count);
         self.append(truth, batch, AppendOrigin::Client)
     }
 
     /// Appends batches as a follower, in one call.
-    pub fn append_replicated(&mut self, truth: &mut Truth, value_bytes: usize) -> Done {
+    pub fn append_replicated(&mut self, truth: &mut ExpectedState, value_bytes: usize) -> TestResult {
         let base = self.log.log_end();
         let mut next = base;
         let mut batches = Vec::new();
@@ -156,13 +156,13 @@ impl Node {
         Ok(())
     }
 
-    pub fn assign_id(&mut self, truth: &mut Truth) -> Done {
+    pub fn assign_id(&mut self, truth: &mut ExpectedState) -> TestResult {
         self.log.assign_topic_id(TOPIC_ID)?;
         truth.has_id = true;
         Ok(())
     }
 
-    pub fn flush(&mut self, truth: &mut Truth) -> Done {
+    pub fn flush(&mut self, truth: &mut ExpectedState) -> TestResult {
         self.owed.clear();
         let upto = self.log.log_end();
         self.log.flush(truth.now.mono)?;
@@ -172,7 +172,7 @@ impl Node {
     }
 
     /// Runs the oldest flush of a closed segment.
-    pub fn pay(&mut self, truth: &mut Truth) -> Done {
+    pub fn pay(&mut self, truth: &mut ExpectedState) -> TestResult {
         if self.owed.is_empty() {
             return Ok(());
         }
@@ -186,7 +186,7 @@ impl Node {
         Ok(())
     }
 
-    pub fn checkpoint(&mut self) -> Done {
+    pub fn checkpoint(&mut self) -> TestResult {
         let name = partition();
         let point = self.log.recovered_from();
         self.dir
@@ -194,7 +194,7 @@ impl Node {
         Ok(())
     }
 
-    pub fn checkpoint_start(&mut self, truth: &mut Truth) -> Done {
+    pub fn checkpoint_start(&mut self, truth: &mut ExpectedState) -> TestResult {
         let name = partition();
         let start = self.log.log_start();
         let inside = start > self.log.first_segment_base();
@@ -206,7 +206,7 @@ impl Node {
         Ok(())
     }
 
-    pub fn truncate(&mut self, truth: &mut Truth, offset: Offset) -> Done {
+    pub fn truncate(&mut self, truth: &mut ExpectedState, offset: Offset) -> TestResult {
         let kept = truth.batches.iter().filter(|batch| batch.last < offset);
         let kept: Vec<Stored> = kept.cloned().collect();
         truth.cut_off.push(truth.batches.clone());
@@ -219,7 +219,7 @@ impl Node {
         self.checkpoint()
     }
 
-    pub fn stop_cleanly(self, truth: &mut Truth) -> Done {
+    pub fn stop_cleanly(self, truth: &mut ExpectedState) -> TestResult {
         let Node { dir, log, .. } = self;
         let end = log.log_end();
         let closed = match truth.batches.len() % 2 {
@@ -240,8 +240,8 @@ impl Node {
         Ok(())
     }
 
-    pub fn found(&mut self, what: &str) -> AfterPowerCut {
-        AfterPowerCut::of(&mut self.log, what)
+    pub fn found(&mut self, what: &str) -> RecoveredState {
+        RecoveredState::of(&mut self.log, what)
     }
 }
 
@@ -329,7 +329,7 @@ impl Producer {
 
 /// Everything that a reader finds in a log.
 #[derive(Clone, Debug, PartialEq)]
-pub struct AfterPowerCut {
+pub struct RecoveredState {
     pub start: Offset,
     pub end: Offset,
     pub batches: Vec<Stored>,
@@ -341,8 +341,8 @@ pub struct AfterPowerCut {
     pub topic_id: Option<Uuid>,
 }
 
-impl AfterPowerCut {
-    fn of(log: &mut Log, what: &str) -> AfterPowerCut {
+impl RecoveredState {
+    fn of(log: &mut Log, what: &str) -> RecoveredState {
         // Everything is committed, so only open transactions hold back the last stable offset.
         log.on_high_watermark(log.log_end());
         let reader = log.reader();
@@ -377,7 +377,7 @@ impl AfterPowerCut {
         }
         let epochs = reader.epoch_entries();
         let largest = reader.max_timestamp().expect("the indexes can be read");
-        AfterPowerCut {
+        RecoveredState {
             start,
             end,
             batches: found,
@@ -422,7 +422,7 @@ impl AfterPowerCut {
         format!("{}..{}: {offsets:?}", self.start, self.end)
     }
 
-    pub fn check_same(&self, other: &AfterPowerCut, what: &str) {
+    pub fn check_same(&self, other: &RecoveredState, what: &str) {
         assert_eq!(self.summary(), other.summary(), "{what}");
         assert_eq!(self, other, "{what}");
     }
@@ -503,7 +503,7 @@ impl AfterPowerCut {
         let port: Arc<dyn Disk> = Arc::new(disk);
         let opened = Log::open(port, &path, partition(), options(1), hints, now);
         let (mut log, _) = opened.unwrap_or_else(|e| panic!("{what}: {e}"));
-        let rebuilt = AfterPowerCut::of(&mut log, what);
+        let rebuilt = RecoveredState::of(&mut log, what);
         let producers = (&self.producers, &rebuilt.producers);
         assert_eq!(self.summary(), rebuilt.summary(), "{what}: rebuilt");
         let mut expected = self.clone();

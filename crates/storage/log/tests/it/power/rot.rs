@@ -7,7 +7,7 @@ use milena_disk::{Disk, OpenMode, SimDisk};
 
 use super::node::{Node, TestError};
 use super::script::Script;
-use super::truth::Truth;
+use super::truth::ExpectedState;
 use super::{Counts, root};
 
 /// One damaged bit for this many bytes of a file.
@@ -26,17 +26,17 @@ fn is_derived(name: &str) -> bool {
 }
 
 /// A partition with several segments, after a clean stop.
-fn stopped(seed: u64) -> (SimDisk, Truth) {
+fn stopped(seed: u64) -> (SimDisk, ExpectedState) {
     let run = Script::new(seed).run(None);
     (run.disk, run.truth)
 }
 
-fn start(disk: &SimDisk, truth: &Truth) -> Result<Node, TestError> {
+fn start(disk: &SimDisk, truth: &ExpectedState) -> Result<Node, TestError> {
     Node::start(disk, truth)
 }
 
 /// Checks that each record is still at its offset.
-fn check_records(node: &Node, truth: &Truth, what: &str) {
+fn check_records(node: &Node, truth: &ExpectedState, what: &str) {
     let reader = node.log.reader();
     assert_eq!(reader.log_end(), truth.taken, "{what}");
     for stored in truth

@@ -4,9 +4,9 @@ use milena_base::{Epoch, Now, Offset, Prng};
 use milena_disk::{Disk, SimDisk};
 use milena_log::{AppendOrigin, DeletionRequest};
 
-use super::node::{Done, Node, build, marker};
+use super::node::{TestResult, Node, build, marker};
 use super::root;
-use super::truth::Truth;
+use super::truth::ExpectedState;
 
 const STEPS: u64 = 60;
 const PRODUCERS: u64 = 3;
@@ -21,14 +21,14 @@ struct Producer {
 pub struct Script {
     prng: Prng,
     disk: SimDisk,
-    truth: Truth,
+    truth: ExpectedState,
     producers: [Producer; PRODUCERS as usize],
 }
 
 /// The result of a script.
 pub struct Run {
     pub disk: SimDisk,
-    pub truth: Truth,
+    pub truth: ExpectedState,
     /// Number of disk operations since the first start.
     pub changes: u64,
 }
@@ -45,7 +45,7 @@ impl Script {
         Script {
             prng: Prng::new(seed),
             disk,
-            truth: Truth::new(Now::from_millis(0, 1_700_000_000_000), scale),
+            truth: ExpectedState::new(Now::from_millis(0, 1_700_000_000_000), scale),
             producers: Default::default(),
         }
     }
@@ -71,7 +71,7 @@ impl Script {
         }
     }
 
-    fn live(&mut self) -> Done {
+    fn live(&mut self) -> TestResult {
         let mut node = Node::start(&self.disk, &self.truth)?;
         node.assign_id(&mut self.truth)?;
         for _ in 0..STEPS {
@@ -110,7 +110,7 @@ impl Script {
     }
 
     /// Appends the next batch of a producer, or repeats an earlier one. It may be part of a transaction.
-    fn append_of_producer(&mut self, node: &mut Node) -> Done {
+    fn append_of_producer(&mut self, node: &mut Node) -> TestResult {
         let which = self.prng.below(PRODUCERS);
         let producer = &mut self.producers[which as usize];
         // Producer 0 is idempotent, but not transactional.
@@ -129,7 +129,7 @@ impl Script {
         }
     }
 
-    fn end_transaction(&mut self, node: &mut Node) -> Done {
+    fn end_transaction(&mut self, node: &mut Node) -> TestResult {
         let open = (0..PRODUCERS).find(|which| self.producers[*which as usize].in_transaction);
         let Some(which) = open else { return Ok(()) };
         self.producers[which as usize].in_transaction = false;
@@ -137,7 +137,7 @@ impl Script {
         node.append(&mut self.truth, end, AppendOrigin::Coordinator)
     }
 
-    fn delete_records(&mut self, node: &mut Node) -> Done {
+    fn delete_records(&mut self, node: &mut Node) -> TestResult {
         let (start, end) = (node.log.log_start(), node.log.log_end());
         let offset = start + self.prng.below((end - start) as u64 + 1) as i64;
         // Deleted records are below the high watermark. With a single node, that means that they are flushed.
@@ -147,7 +147,7 @@ impl Script {
         node.checkpoint_start(&mut self.truth)
     }
 
-    fn retain(&mut self, node: &mut Node) -> Done {
+    fn retain(&mut self, node: &mut Node) -> TestResult {
         let end = node.log.log_end();
         self.truth.start = end;
         let retained = node.log.retention(self.truth.now, end)?;
@@ -161,7 +161,7 @@ impl Script {
     }
 
     /// Truncates the log at a batch, as a follower does. The producers begin again.
-    fn truncate(&mut self, node: &mut Node) -> Done {
+    fn truncate(&mut self, node: &mut Node) -> TestResult {
         let candidates: Vec<Offset> = self.truth.batches.iter().map(|batch| batch.base).collect();
         let within = candidates
             .into_iter()

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use milena_base::{Now, Offset};
 use milena_records::Batch;
 
-use super::node::{AfterPowerCut, TOPIC_ID};
+use super::node::{RecoveredState, TOPIC_ID};
 
 /// A batch as it was given to the log, with its offsets.
 #[derive(Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Stored {
 
 /// The confirmed state of one partition before a crash.
 #[derive(Clone, Debug)]
-pub struct Truth {
+pub struct ExpectedState {
     pub now: Now,
     /// A factor for the size of records and segments.
     pub scale: usize,
@@ -58,9 +58,9 @@ pub struct Truth {
     pub start_confirmed: Offset,
 }
 
-impl Truth {
-    pub fn new(now: Now, scale: usize) -> Truth {
-        Truth {
+impl ExpectedState {
+    pub fn new(now: Now, scale: usize) -> ExpectedState {
+        ExpectedState {
             now,
             scale,
             has_id: false,
@@ -83,7 +83,7 @@ impl Truth {
         (self.end_promised(cut) - self.start).max(0) as u64
     }
 
-    pub fn check(&self, found: &AfterPowerCut, cut: bool, what: &str) {
+    pub fn check(&self, found: &RecoveredState, cut: bool, what: &str) {
         let promised = self.end_promised(cut);
         assert!(
             found.end >= promised,
@@ -116,7 +116,7 @@ impl Truth {
         );
     }
 
-    fn difference(&self, found: &AfterPowerCut) -> String {
+    fn difference(&self, found: &RecoveredState) -> String {
         let offsets = |batches: &[Stored]| {
             let pairs: Vec<_> = batches.iter().map(|b| (b.base.0, b.last.0)).collect();
             format!("{pairs:?}")
@@ -130,8 +130,8 @@ impl Truth {
     }
 
     /// The confirmed state after a recovery that gave `found`.
-    pub fn after(&self, found: &AfterPowerCut) -> Truth {
-        Truth {
+    pub fn after(&self, found: &RecoveredState) -> ExpectedState {
+        ExpectedState {
             now: self.now,
             scale: self.scale,
             has_id: found.topic_id.is_some(),

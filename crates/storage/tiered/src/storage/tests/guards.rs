@@ -11,7 +11,7 @@ impl DeletionProof for Covers {
 }
 
 /// Whether an upload, a blob, a put, and the deletions of an object and of a segment pass.
-fn passes(rig: &Rig) -> [bool; 5] {
+fn passes(rig: &Fixture) -> [bool; 5] {
     let (storage, sample) = (&rig.storage, sample(0, 0, 2, KIB));
     let deletion = SegmentDeletion(sample.segment.clone());
     rig.runtime.run(async {
@@ -27,7 +27,7 @@ fn passes(rig: &Rig) -> [bool; 5] {
 
 #[test]
 fn nothing_is_written_or_deleted_without_the_marker_or_against_the_settings() {
-    let rig = Rig::new(settings(0, MIB));
+    let rig = Fixture::new(settings(0, MIB));
     let (gate, changes) = (rig.storage.gate(), || {
         (rig.store.counts().puts, rig.store.counts().deletes)
     });
@@ -56,7 +56,7 @@ fn nothing_is_written_or_deleted_without_the_marker_or_against_the_settings() {
 
 #[test]
 fn unsent_responses_share_one_range_and_cannot_take_the_whole_cache() {
-    let rig = Rig::new(StorageSettings {
+    let rig = Fixture::new(StorageSettings {
         cache_bytes: 8 * MIB,
         ..settings(0, MIB)
     });
@@ -76,7 +76,7 @@ fn unsent_responses_share_one_range_and_cannot_take_the_whole_cache() {
 
 #[test]
 fn the_leases_of_readers_that_have_left_give_way() {
-    let rig = Rig::new(StorageSettings {
+    let rig = Fixture::new(StorageSettings {
         cache_bytes: MIB,
         ..settings(1, 256 * KIB)
     });
